@@ -284,7 +284,7 @@ func (a *Agent) build() error {
 	a.store.RecordDeletionsWith(a.deletions)
 	a.store.BeforeOpen(a.recordOpening)
 	a.session.process = &planev1.AgentProcess{Nonce: a.conflict.nonce}
-	a.session.send = a.deletions.heartbeat
+	a.session.send = withReplacements(a.store, a.deletions.heartbeat)
 	a.rec = newReconciler(a)
 	// No overall timeout: a copy may run for as long as it makes progress.
 	peers := dial.HTTP1(a.deps.TLS, a.cfg.DialTimeout, 16)

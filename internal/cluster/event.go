@@ -109,6 +109,7 @@ const (
 	EventCopyDeleted
 	EventCutoverRequested
 	EventAuditFailed
+	EventFilesReplaced
 )
 
 var eventNames = [...]string{
@@ -119,7 +120,7 @@ var eventNames = [...]string{
 	"level_raised", "older_copy", "access_changed",
 	"directory_adopted", "directory_released", "partition_replaced", "copy_discarded",
 	"topic_updated", "node_labeled", "partition_pinned", "partition_unpinned",
-	"copy_deleted", "cutover_requested", "audit_failed",
+	"copy_deleted", "cutover_requested", "audit_failed", "files_replaced",
 }
 
 // These prefixes start the lists of directories in the result of an EventNodeRemoved. The old copies come last, because

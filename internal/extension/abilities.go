@@ -22,11 +22,12 @@ type Abilities struct {
 	Health     health.Reporter
 
 	// Services on the agent's host.
-	Directory  DirectoryStore
-	Shards     ShardStore
-	FormerHost FormerHost
-	Restoring  store.Restoring
-	Offline    OfflineStore
+	Directory    DirectoryStore
+	Shards       ShardStore
+	FormerHost   FormerHost
+	Restoring    store.Restoring
+	Offline      OfflineStore
+	Replacements ReplacementSource
 
 	// File moves.
 	Incremental store.Incremental
@@ -71,6 +72,7 @@ func Resolve(st store.PartitionStore) *Abilities {
 	a.FormerHost, _ = st.(FormerHost)
 	a.Restoring, _ = st.(store.Restoring)
 	a.Offline, _ = st.(OfflineStore)
+	a.Replacements, _ = st.(ReplacementSource)
 	a.Incremental, _ = st.(store.Incremental)
 	a.Pages, _ = st.(PageSource)
 	a.Patterns, _ = st.(PatternChecker)

@@ -138,3 +138,9 @@ const (
 	// StalePathReset drops the backup's path of a partition if a restore confirms a later copy.
 	StalePathReset Cluster = 9
 )
+
+// Level 10.
+const (
+	// ReplacedFilesEvents records an event when an agent accepts other files as a service's.
+	ReplacedFilesEvents Cluster = 10
+)

@@ -21,6 +21,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
 // Names that units and uninstallation scripts refer to, and that therefore never change.
@@ -54,6 +55,10 @@ type Question struct {
 	Agents      []string `json:"agents"`
 	// OfflineStart means that the service may start although no controller confirms its owner.
 	OfflineStart bool `json:"offline_start"`
+	// Directory is the server's data directory, and Born the birth time of the directory that was last served there,
+	// in Unix nanoseconds. Born is zero if unknown.
+	Directory string `json:"directory,omitempty"`
+	Born      int64  `json:"born,omitempty"`
 	// The remaining fields are the agent's TLS configuration.
 	Cert        string `json:"cert,omitempty"`
 	Key         string `json:"key,omitempty"`
@@ -153,6 +158,11 @@ func (g Gate) check(ask func(Question) error) error {
 	}
 	if err != nil {
 		return fmt.Errorf("read %s: %w", g.Path, err)
+	}
+	// systemd may start the unit before the agent has noticed that the directory's disk is missing.
+	if id, err := fstree.IDOf(q.Directory + "/."); err == nil && id.Born != 0 && id.Born < q.Born {
+		return fmt.Errorf("%s is older than the directory that was last served there: mount its disk, or see "+
+			"docs/runbooks/missing-store.md", q.Directory)
 	}
 	if err := ask(q); err != nil {
 		return err

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"strconv"
 	"testing"
+
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 )
 
 func newGate(t *testing.T) Gate {
@@ -94,4 +96,19 @@ func TestPermitOverridesAQuestionInFlight(t *testing.T) {
 	g := newGate(t)
 	must(t, g.Open(Question{}))
 	must(t, g.Pass(func(Question) error { return errors.Join(errors.New("nobody answers"), g.Permit()) }))
+}
+
+func TestOpenGateRefusesAnOlderDirectory(t *testing.T) {
+	g, dir := newGate(t), t.TempDir()
+	id, err := fstree.IDOf(dir)
+	must(t, err)
+	if id.Born == 0 {
+		t.Skip("the file system has no birth times")
+	}
+	for born, starts := range map[int64]bool{0: true, id.Born - 1: true, id.Born: true, id.Born + 1: false} {
+		must(t, g.Open(Question{Directory: dir, Born: born}))
+		if err := g.Pass(agree); (err == nil) != starts || g.Owed() == starts {
+			t.Errorf("recorded %d, found %d: Pass returned %v; owed: %v", born, id.Born, err, g.Owed())
+		}
+	}
 }

@@ -20,6 +20,9 @@ const (
 	// ChooseDirectory decides between a partition's directory and another one, to which its database seems to have
 	// been relocated. The argument is the other directory.
 	ChooseDirectory Action = "choose_directory"
+	// NameDirectory mounts the right disk, or else names the directory to serve, because the directory at a partition's
+	// path is outdated or another machine's.
+	NameDirectory Action = "name_directory"
 	// Kill ends a hung service. The argument lists its process IDs, separated by spaces.
 	Kill Action = "kill"
 	// StartService starts a service that its agent does not start automatically.

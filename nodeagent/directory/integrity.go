@@ -13,11 +13,20 @@ import (
 // integrity tracks whether an active copy still has the files that its service ran on. It gathers the facts for the
 // rules in integrity_rule.go, and records their findings. Every step that lets another node overwrite or delete a copy
 // must ask integrity first (invariant I9).
-type integrity struct{ *base }
+type integrity struct {
+	*base
+	// machine identifies this host's operating system. It is empty if unknown.
+	machine string
+	// origins is separate from base.problems, in which the prober owns the same cause.
+	origins      health.Set
+	replacements replacementLog
+}
 
 // integrityState is integrity's state of one partition. Guarded by partitionState.opMu.
 type integrityState struct {
 	lostFiles error
+	// otherOrigin means that the latest Look has found a directory that is not the copy's.
+	otherOrigin bool
 }
 
 // loss returns the evidence of a loss that the latest refresh has found, or nil.
@@ -70,8 +79,12 @@ func (in *integrity) noteLostData(ps *partitionState) {
 }
 
 // noteStarted takes the files on which the service has just started as the copy's. trusted is the answer for
-// toKeepTrust from before the start. The caller holds ps.opMu.
-func (in *integrity) noteStarted(ps *partitionState, trusted bool) {
+// toKeepTrust from before the start, and replaced means that the files then differed from their fingerprint. The
+// caller holds ps.opMu.
+func (in *integrity) noteStarted(ps *partitionState, trusted, replaced bool) {
+	if replaced {
+		in.replacements.add(ps)
+	}
 	ps.integrity.lostFiles = nil
 	in.noteLostData(ps)                     // the driver has only now learned how its running server persists data
 	if !trusted || !in.opts.Maintenance() { // see checkNotRestoring
@@ -99,13 +112,14 @@ func (in *integrity) trackFiles(ps *partitionState) {
 	if r == nil || !open || r.Frozen || r.Released {
 		return
 	}
+	in.replacements.clearRecorded(ps, *r)
 	p := ps.partition(*r)
 	if r.Files == nil {
 		if ps.serving() != nil {
-			ps.setFingerprint(takeFingerprint(in.opts.Driver, p))
+			in.setFingerprint(ps, takeFingerprint(in.opts.Driver, p))
 		}
 	} else if next := r.Files.follow(in.opts.Driver, p, ps.uninterrupted()); next != nil {
-		ps.setFingerprint(next)
+		in.setFingerprint(ps, next)
 	} else if ps.holdsFiles(*r) {
 		ps.noteReplaced(in.log)
 	}
@@ -124,9 +138,9 @@ func (ps *partitionState) noteReplaced(log *zap.Logger) {
 }
 
 // setFingerprint puts f, unless it is nil, in the active copy's record. trackFiles syncs the record later.
-func (ps *partitionState) setFingerprint(f *fingerprint) {
+func (in *integrity) setFingerprint(ps *partitionState, f *fingerprint) {
 	if f != nil {
-		ps.updateLater(func(r *record) { r.Files = f })
+		ps.updateLater(func(r *record) { r.Files, r.Machine = f, in.machine })
 	}
 }
 
@@ -142,7 +156,7 @@ func (in *integrity) renewFingerprint(ps *partitionState, matched bool) {
 		next.Generation == r.Files.Generation && slices.Equal(next.Anchors, r.Files.Anchors) {
 		return
 	}
-	ps.setFingerprint(next)
+	in.setFingerprint(ps, next)
 }
 
 // noteMove records that a move is about to read the active copy. Files that were replaced before do not affect it.
@@ -157,8 +171,14 @@ func (in *integrity) noteMove(ps *partitionState, move cluster.MoveID) error {
 	if r == nil || !open || move <= r.LastMove {
 		return nil
 	}
+	if err := in.mayTouch(ps); err != nil {
+		return err // a new fingerprint would make the directory the copy's
+	}
 	if ps.serving() != nil || !r.Frozen && ps.holdsFiles(*r) {
 		same := in.sameFiles(ps, *r)
+		if !same {
+			in.replacements.add(ps)
+		}
 		untried := ps.serving() == nil && (r.Untried || !same)
 		ps.updateLater(func(r *record) { r.Untried = untried })
 		in.renewFingerprint(ps, same)

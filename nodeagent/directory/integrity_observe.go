@@ -35,7 +35,7 @@ func (in *integrity) baseFacts(ps *partitionState, r *record, move cluster.MoveI
 // observeUnlocked returns the facts for the purposes that read only the record and the fingerprint. It needs no lock.
 func (in *integrity) observeUnlocked(ps *partitionState, r record, move cluster.MoveID) fileFacts {
 	f := in.baseFacts(ps, &r, move)
-	f.mismatch = in.newMismatch(ps, r, move)
+	f.origin, f.mismatch = in.originOf(ps, r), in.newMismatch(ps, r, move)
 	return f
 }
 
@@ -49,6 +49,7 @@ func (in *integrity) observeFiles(ctx context.Context, ps *partitionState, p pur
 	if r == nil {
 		return f
 	}
+	f.origin = in.originOf(ps, *r)
 	switch p {
 	case toOffer, toReplicate, toReconnect, toCutOver, toConfirm:
 		f.mismatch = in.newMismatch(ps, *r, move)

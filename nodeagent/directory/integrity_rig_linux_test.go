@@ -138,6 +138,7 @@ func newFileRig(t *testing.T, kind string) *fileRig {
 	must.OK(t, err)
 	t.Cleanup(func() { must.OK(t, errors.Join(g.s.Shutdown(), d.kill())) })
 	must.OK(t, errors.Join(g.step("write files"), g.s.CreateAt(part, 8, g.dir)))
+	g.s.integrity.machine = "first"
 	g.run("open, look, offer")
 	return g
 }
@@ -192,6 +193,8 @@ func (g *fileRig) step(name string) (err error) {
 		return s.Close(part)
 	case "quarantine":
 		return s.Quarantine(part, 8)
+	case "delete":
+		return s.Delete(part, store.Active, 8)
 	case "next move":
 		g.move++
 	case "previous move":
@@ -231,6 +234,14 @@ func (g *fileRig) changeHost(name string) error {
 		return os.RemoveAll(g.dir + "." + awayName)
 	case "unmount":
 		return errors.Join(g.changeHost("remove directory"), os.Mkdir(g.dir, 0o700))
+	case "mount newer disk":
+		time.Sleep(2 * clockTick) // birth times are as coarse as the kernel's clock
+		return errors.Join(os.Rename(g.dir, g.dir+"-original"), g.changeHost("write files"))
+	case "unmount newer disk":
+		current := record{Adopted: g.dir}.files("").current()
+		return errors.Join(os.Rename(current, g.dir+"-newer"), os.RemoveAll(g.dir), os.Rename(g.dir+"-original", g.dir))
+	case "remount newer disk":
+		return errors.Join(os.Rename(g.dir, g.dir+"-original"), os.Rename(g.dir+"-newer", g.dir))
 	case "restore":
 		return errors.Join(g.changeHost("remove directory"), g.changeHost("write files"))
 	default:

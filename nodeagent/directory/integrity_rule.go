@@ -19,6 +19,7 @@ import (
 //   - A restored backup can only be suspected. The service may run normally on it, but a move's copy or an old copy on
 //     another node may be newer. A suspicion retains those copies, and blocks a move that would overwrite them. A
 //     suspicion never prevents a start or affects a later move.
+//   - An outdated directory or a stranger's at an adopted path is neither started nor moved. See judgeOrigin.
 
 // purpose names the operation for which a caller relies on the files.
 type purpose int
@@ -36,6 +37,7 @@ const (
 	toMoveDown                 // admit a move of a service that is down
 	toStart                    // start the service, which mayStart has allowed
 	toKeepTrust                // start the service without recording a replacement of its files
+	toTouch                    // change the fence, the unit or the service at the copy's path
 )
 
 var (
@@ -58,6 +60,7 @@ type fileFacts struct {
 	imported        bool // see cluster.Topic.Imported; gathered only for toStart
 
 	// The remaining facts take I/O or ps.opMu. observeFiles gathers each only for the purposes that read it.
+	origin      origin
 	lost        error // see judgeLoss
 	mismatch    bool  // the files do not match their fingerprint
 	anchorsLost bool
@@ -79,7 +82,15 @@ type fileFacts struct {
 // mayRelyOn is the one rule for relying on the files of an active copy. It returns nil or the reason for a refusal, and
 // testdata/files.md is its table.
 func mayRelyOn(p purpose, f fileFacts) error {
+	if err := f.checkOrigin(); err != nil {
+		if p == toDiscard { // the destination keeps its copy, and asks again
+			return unusable(err)
+		}
+		return err
+	}
 	switch p {
+	case toTouch:
+		return nil
 	case toOffer, toReplicate:
 		return cmp.Or(f.checkNoLostWrites(), f.checkNotReplaced(f.move))
 	case toList:

@@ -30,8 +30,8 @@ Between Probe and Confirm, ConfirmCopy also refuses an empty directory, unless a
 | unusable | The original is missing or does not start |
 | gone | This is not the copy that the move has read |
 
-| Copy | Offer | List | Freeze | Replicate | Reconnect | Cut over | Probe | Confirm | Discard | Move down | Start | Keep trust |
-|---|---|---|---|---|---|---|---|---|---|---|---|---|
+| Copy | Offer | List | Freeze | Replicate | Reconnect | Cut over | Probe | Confirm | Discard | Move down | Start | Keep trust | Touch |
+|---|---|---|---|---|---|---|---|---|---|---|---|---|---|
 `
 
 const fileRows = `running: lost; emptied; mismatch; replaced; replaced earlier; writes lost; anchors lost; empty; unreadable
@@ -42,13 +42,18 @@ restarted by hand: maintenance; anchors lost; anchors lost, maintenance; databas
 exited: emptied; anchors lost; untried; start failed; keeps exiting
 exited, imported, external driver: empty; empty, anchors lost; never served; never served, empty
 exited, database: admitted while down; released
-frozen: lost; mismatch; replaced; no birth times; in memory; stranded`
+frozen: lost; mismatch; replaced; no birth times; in memory; stranded
+outdated: running; exited; frozen
+stranger's: running; exited; frozen`
 
 var fileConditions = map[string]func(*fileFacts){
 	"running":           func(f *fileFacts) { f.serving, f.serverRuns, f.uninterrupted = true, true, true },
 	"restarted by hand": func(f *fileFacts) { f.serving, f.serverRuns = true, true },
 	"exited":            func(f *fileFacts) { f.serviceErr = os.ErrProcessDone },
 	"frozen":            func(f *fileFacts) { f.record.Frozen = true },
+
+	"outdated":   func(f *fileFacts) { f.origin, f.mismatch = originOutdated, true },
+	"stranger's": func(f *fileFacts) { f.origin, f.mismatch = originStranger, true },
 
 	"database":        func(f *fileFacts) { f.knowsFiles, f.replicates = true, true },
 	"external driver": func(f *fileFacts) { f.external = true },
@@ -138,7 +143,7 @@ func TestFileTable(t *testing.T) {
 			fileConditions[condition](&f)
 		}
 		table += "| " + row
-		for p := toOffer; p <= toKeepTrust; p++ {
+		for p := toOffer; p <= toTouch; p++ {
 			table += " | " + describeAnswer(mayRelyOn(p, f))
 		}
 		table += " |\n"

@@ -118,6 +118,9 @@ func (lc *lifecycle) serve(ps *partitionState, r record, v verdict) (err error) 
 	if err := lc.finishCheck(ps); err != nil {
 		return err
 	}
+	if err := lc.integrity.mayTouch(ps); err != nil {
+		return err
+	}
 	if err := lc.clearVacated(ps, r); err != nil {
 		return err
 	}
@@ -131,6 +134,7 @@ func (lc *lifecycle) serve(ps *partitionState, r record, v verdict) (err error) 
 	}()
 	first := r.Files == nil
 	same := lc.integrity.relyOn(lc.life, ps, toKeepTrust, 0) == nil
+	replaced := !same && !lc.integrity.sameFiles(ps, ps.current())
 	if err := lc.integrity.relyOn(lc.life, ps, toStart, 0); err != nil {
 		return err
 	}
@@ -151,7 +155,7 @@ func (lc *lifecycle) serve(ps *partitionState, r record, v verdict) (err error) 
 		return err
 	}
 	ps.service = service{driver: driver, opened: time.Now(), exits: ps.service.exits}
-	lc.integrity.noteStarted(ps, same)
+	lc.integrity.noteStarted(ps, same, replaced)
 	lc.supervisor.answers.noteAlive()
 	took := time.Since(begun) / time.Second * time.Second
 	if runs {
@@ -269,6 +273,9 @@ func (s *Store) OpenFrozen(p cluster.PartitionID, _ cluster.Epoch, token store.F
 	r, v, err := s.lifecycle.decideStart(ps, byAgentRestart, !isFenceToken(token))
 	if v != verdictIgnore {
 		return s.lifecycle.completeOpen(ps, r, v, err)
+	}
+	if err := s.integrity.mayTouch(ps); err != nil {
+		return err
 	}
 	ctx, cancel := s.driverContext()
 	defer cancel()

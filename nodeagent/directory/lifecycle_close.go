@@ -26,6 +26,9 @@ func (lc *lifecycle) closeLocked(ps *partitionState) (err error) {
 	if r.Released {
 		return released(*r)
 	}
+	if lc.integrity.originOf(ps, *r) == originStranger {
+		return lc.leaveStranger(ps, *r)
+	}
 	// LostWrites must still know that the copy is unusable.
 	ps.lifecycle.startError = cmp.Or(ps.lifecycle.startError, ps.integrity.loss())
 	var gateErr error // a failing disk must not keep the service running

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -50,7 +51,7 @@ func (lc *lifecycle) restartOnce(p cluster.PartitionID, request string) (took ti
 
 func (lc *lifecycle) restart(ps *partitionState) error {
 	r, v, err := lc.decideStart(ps, byOperator, false)
-	if err != nil {
+	if err := cmp.Or(lc.integrity.mayTouch(ps), err); err != nil {
 		return err
 	}
 	lc.log.Info("restarting the service at an operator's request", zap.String("partition", r.Name))

@@ -131,14 +131,14 @@ func released(r record) error {
 		"%s was released from its agent: run %q to finish", r.Name, cmdline.StoreRelease.With(topic))
 }
 
-// forget removes the record of a released copy and leaves its files in place.
+// forget removes the record of the active copy and leaves the files at its path in place.
 func (s *Store) forget(ps *partitionState, r record) error {
 	s.noteFormerPath(r)
 	dir := ps.activeDir()
 	if err := errors.Join(destroy.Remove(filepath.Join(dir, recordName), ownMetadata), syncDir(dir)); err != nil {
 		return err
 	}
-	s.log.Info("released partition is no longer managed; its files remain", zap.String("partition", r.Name),
+	s.log.Info("the directory is no longer managed; its files remain", zap.String("partition", r.Name),
 		zap.String("directory", ps.files(r).data))
 	s.names.release(r.Name, ps.p)
 	ps.drop(activeLocation)

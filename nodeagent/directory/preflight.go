@@ -25,7 +25,8 @@ var _ store.Replicating = (*Store)(nil)
 // Offer implements store.Replicating.
 func (s *Store) Offer(ctx context.Context, p cluster.PartitionID, move cluster.MoveID) (*store.Offer, error) {
 	ps := s.stateOf(p)
-	if err := cmp.Or(s.integrity.noteMove(ps, move), s.relocations.reportedRelocation(ps)); err != nil {
+	err := cmp.Or(s.integrity.mayTouch(ps), s.integrity.noteMove(ps, move), s.relocations.reportedRelocation(ps))
+	if err != nil {
 		return nil, err
 	}
 	r, open := ps.active()

@@ -37,7 +37,8 @@ func (s *Store) Problems() []health.Problem {
 		probed := p.Cause == health.ServiceDown || slices.Contains(health.Warnings, p.Cause)
 		return probed && p.Cause != health.Released && s.stateOf(p.Partition).serving() == nil
 	})
-	return append(s.relocations.reports.Problems(), problems...) // the first problem of a partition is the reported one
+	// The first problem of a partition is the reported one.
+	return slices.Concat(s.integrity.origins.Problems(), s.relocations.reports.Problems(), problems)
 }
 
 // Root returns the directory that contains this store's directory.

@@ -72,6 +72,10 @@ type record struct {
 	Checking string `json:"checking,omitempty"`
 	// Files identifies the files that the service was last seen on. It is nil until the copy is first served.
 	Files *fingerprint `json:"files,omitempty"`
+	// Machine identifies the operating system on which the files last matched Files. It is empty if unknown.
+	Machine string `json:"machine,omitempty"`
+	// ReplacedAt is the Unix time at which other files were accepted as the copy's, until that is recorded as an event.
+	ReplacedAt int64 `json:"replaced_at,omitempty"`
 	// LastMove is the latest move that has read the copy.
 	LastMove cluster.MoveID `json:"last_move,omitempty"`
 	// DownMove is the move that an operator started while the service was down, until it runs again. See

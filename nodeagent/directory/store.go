@@ -18,6 +18,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/extension"
 	"github.com/naradctl/naradctl-plane/internal/gate"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/machineid"
 	"github.com/naradctl/naradctl-plane/internal/host/treeaudit"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -186,7 +187,7 @@ func newStore(opts Options) *Store {
 	b := &s.base
 	s.units = &unitGate{base: b}
 	s.host = &hostReport{base: b, units: s.units}
-	s.integrity = &integrity{base: b}
+	s.integrity = &integrity{base: b, machine: machineid.Read()}
 	s.relocations = &relocationWatch{base: b, units: s.units}
 	s.takeovers = &takeoverCheck{base: b}
 	s.auditor = &auditor{base: b}
@@ -402,6 +403,9 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	}
 	r.Unchecked = r.Pending != nil && r.Arrival == arrivedRead && !exists(filepath.Join(dir, checkedName))
 	s.stateOf(p).view.copies[where] = &copyInfo{r, size}
+	if where == activeLocation {
+		s.integrity.replacements.load(s.stateOf(p), r)
+	}
 	if where == activeLocation && r.Stranded != nil {
 		s.stateOf(p).transition(onStranded, nil) // readable for a move, but not served
 	}

@@ -97,6 +97,9 @@ func (s *Store) Quarantine(p cluster.PartitionID, id store.Identity) error {
 	if r.Released {
 		return s.forget(ps, *r)
 	}
+	if s.integrity.originOf(ps, *r) == originStranger {
+		return s.forgetStranger(ps, *r)
+	}
 	if err := s.vacate(ps, aside, *r); err != nil {
 		return fmt.Errorf("quarantine partition %s: %w", p, err)
 	}
@@ -144,6 +147,8 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		return occupied(p, c.record)
 	case place == store.Active && c.Released:
 		return s.forget(ps, c.record)
+	case place == store.Active && s.integrity.originOf(ps, c.record) == originStranger:
+		return s.forgetStranger(ps, c.record)
 	case ps.holdsStandby(where):
 		if err := s.retireStandby(ps); err != nil {
 			return fmt.Errorf("delete partition %s: %w", p, err)

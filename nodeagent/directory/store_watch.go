@@ -55,6 +55,7 @@ func (s *Store) Look() {
 		s.warmSource.expireReplication(ps)
 		s.fileSource.expireListing(ps)
 		reopen := s.lifecycle.expireSuspension(ps)
+		reopen = s.integrity.watchOrigin(ps) && ps.awaitingStart() != nil || reopen
 		ps.opMu.Unlock()
 		if exited || known && retryNow || reopen {
 			s.opts.Ended(ps.p, !exited) // the agent confirms that this node is still the owner, and calls Open

@@ -156,7 +156,11 @@ func (u *unitGate) openGate(ps *partitionState) error {
 		return nil
 	}
 	return u.withUnit(r.Adopted, func(units contract.Units, ctx context.Context, dir string) error {
-		return units.OpenGate(ctx, dir, u.opts.Question(ps.p))
+		q := u.opts.Question(ps.p)
+		if r.Files != nil {
+			q.Directory, q.Born = dir, r.Files.Directory.Born
+		}
+		return units.OpenGate(ctx, dir, q)
 	})
 }
 

@@ -3791,6 +3791,7 @@ components:
                         - EVENT_KIND_COPY_DELETED
                         - EVENT_KIND_CUTOVER_REQUESTED
                         - EVENT_KIND_AUDIT_FAILED
+                        - EVENT_KIND_FILES_REPLACED
                     type: string
                     format: enum
                     description: |-
@@ -3831,6 +3832,7 @@ components:
                         - `EVENT_KIND_COPY_DELETED`: An agent deleted a copy of a partition. The reason is its evidence.
                         - `EVENT_KIND_CUTOVER_REQUESTED`: An operator allowed a held move to freeze and flip.
                         - `EVENT_KIND_AUDIT_FAILED`: What a move delivered differs from the source's copy, which is kept. The reason names the differences.
+                        - `EVENT_KIND_FILES_REPLACED`: An agent found other files than those on which a service last ran, such as a restored backup, and accepted them.
                 subject:
                     type: string
                     description: A node, a topic, topic/index or a controller; empty for settings.

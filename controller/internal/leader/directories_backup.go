@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/naradctl/naradctl-plane/controller/internal/report"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
@@ -115,6 +116,9 @@ func (s *DirectoryService) examineBackup(
 func (s *DirectoryService) backupChanged(
 	ctx context.Context, n cluster.Node, t cluster.Topic, a cluster.Assignment, req *planev1.ReplacePartitionRequest,
 ) bool {
+	if report.OtherDirectory(s.live.Session(n.ID), a.Partition) != nil {
+		return true
+	}
 	if !a.Opened || req.GetStandby() || s.ignoresReadOnly(n) {
 		return false
 	}

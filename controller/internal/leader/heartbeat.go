@@ -84,7 +84,7 @@ func (s *AgentService) Heartbeat(
 		Orders:          renewal.Orders,
 		Unreachable:     report.DialFailure(s.cfg.Name, n, renewal.Contact),
 		AccessVersion:   uint64(s.accessList().Version),
-		ResendDeletions: !s.recordDeletions(ctx, req),
+		ResendDeletions: !s.recordEvents(ctx, req),
 		Revision:        uint64(beat.Revision),
 		FeatureLevel:    uint32(s.Level()),
 		Time:            timestamppb.New(faults.Wall(s.now())),

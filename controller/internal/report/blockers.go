@@ -155,6 +155,10 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) (cause, then string) {
 	if serviceSourceIsDown(c, a) {
 		return fmt.Sprintf("its move to %s is waiting: %s", a.Target, moveError(c, a)), ""
 	}
+	if p := OtherDirectory(c.Live.Sessions[a.Owner], a.Partition); p != nil {
+		return fmt.Sprintf("its move to %s waits until the right disk is mounted, or a directory is named: %s",
+			a.Target, p.GetDetail()), ""
+	}
 	if p := relocationOf(c, a); p != nil {
 		owner, _ := c.Node(a.Owner)
 		remedy, _ := relocationRemedy(c, owner, p)

@@ -282,6 +282,8 @@ func (s status) partitionBrief(n cluster.Node, o outage) brief {
 	switch disk := exhaustedDisk(s.Cluster, n, o.problem); {
 	case a.Failure.Stranded, a.Unconfirmed && o.cause == health.Frozen:
 		b.covered = true
+	case isOtherDirectory(o.problem):
+		b.step, b.runbook = o.remedy, pageOtherDirectory
 	case isRelocation(o.problem):
 		b.step, b.runbook = o.remedy, pageRelocated
 	case !isLog && lost:

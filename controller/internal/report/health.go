@@ -242,6 +242,8 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	neverCreated := remedyOf(p).Action == health.Place && !a.Moving()
 	stoppedByMove := a.Moving() && (o.cause == health.Frozen || o.cause == health.CommandHung)
 	switch {
+	case isOtherDirectory(p):
+		remedy, o.next = otherDirectoryRemedy(n.ID, o.partition)
 	case isRelocation(p):
 		state = "is not served from its directory"
 		remedy, o.next = relocationRemedy(c, n, p)

@@ -158,6 +158,9 @@ func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 	case drain.AwaitsDestination(c, a):
 		target, _ := c.Node(a.Target)
 		return restartAgent(target)
+	case OtherDirectory(c.Live.Sessions[a.Owner], a.Partition) != nil:
+		_, next := otherDirectoryRemedy(a.Owner, name)
+		return next
 	case relocationOf(c, a) != nil:
 		_, next := relocationRemedy(c, owner, relocationOf(c, a))
 		return next

@@ -20,6 +20,7 @@ const (
 	pageDeadHost       = "docs/runbooks/dead-host.md"
 	pageDeletedFiles   = "docs/runbooks/deleted-files.md"
 	pageRelocated      = "docs/runbooks/relocated-database.md"
+	pageOtherDirectory = "docs/runbooks/missing-store.md#an-adopted-path-has-another-directory"
 	pageFullDisk       = "docs/runbooks/full-disk.md"
 	pageDatabaseDown   = pageFullDisk + "#a-database-is-down"
 	pageReadOnlyDisk   = "docs/runbooks/read-only-disk.md"

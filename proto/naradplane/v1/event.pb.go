@@ -157,6 +157,8 @@ const (
 	EventKind_EVENT_KIND_CUTOVER_REQUESTED EventKind = 35
 	// What a move delivered differs from the source's copy, which is kept. The reason names the differences.
 	EventKind_EVENT_KIND_AUDIT_FAILED EventKind = 36
+	// An agent found other files than those on which a service last ran, such as a restored backup, and accepted them.
+	EventKind_EVENT_KIND_FILES_REPLACED EventKind = 37
 )
 
 // Enum value maps for EventKind.
@@ -199,6 +201,7 @@ var (
 		34: "EVENT_KIND_COPY_DELETED",
 		35: "EVENT_KIND_CUTOVER_REQUESTED",
 		36: "EVENT_KIND_AUDIT_FAILED",
+		37: "EVENT_KIND_FILES_REPLACED",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":         0,
@@ -238,6 +241,7 @@ var (
 		"EVENT_KIND_COPY_DELETED":        34,
 		"EVENT_KIND_CUTOVER_REQUESTED":   35,
 		"EVENT_KIND_AUDIT_FAILED":        36,
+		"EVENT_KIND_FILES_REPLACED":      37,
 	}
 )
 
@@ -771,7 +775,7 @@ const file_naradplane_v1_event_proto_rawDesc = "" +
 	"\x16ACTOR_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ACTOR_KIND_OPERATOR\x10\x01\x12\x15\n" +
 	"\x11ACTOR_KIND_LEADER\x10\x02\x12\x14\n" +
-	"\x10ACTOR_KIND_AGENT\x10\x03*\x8d\t\n" +
+	"\x10ACTOR_KIND_AGENT\x10\x03*\xac\t\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16EVENT_KIND_NODE_JOINED\x10\x01\x12\x1d\n" +
@@ -810,7 +814,8 @@ const file_naradplane_v1_event_proto_rawDesc = "" +
 	"\x1dEVENT_KIND_PARTITION_UNPINNED\x10!\x12\x1b\n" +
 	"\x17EVENT_KIND_COPY_DELETED\x10\"\x12 \n" +
 	"\x1cEVENT_KIND_CUTOVER_REQUESTED\x10#\x12\x1b\n" +
-	"\x17EVENT_KIND_AUDIT_FAILED\x10$B@Z>github.com/naradctl/naradctl-plane/proto/naradplane/v1;planev1b\x06proto3"
+	"\x17EVENT_KIND_AUDIT_FAILED\x10$\x12\x1d\n" +
+	"\x19EVENT_KIND_FILES_REPLACED\x10%B@Z>github.com/naradctl/naradctl-plane/proto/naradplane/v1;planev1b\x06proto3"
 
 var (
 	file_naradplane_v1_event_proto_rawDescOnce sync.Once

@@ -998,6 +998,8 @@ type HeartbeatRequest struct {
 	// How many processes of the agent in a row have crashed soon after their start. A clean stop resets the count, and
 	// so does a process that keeps running. Zero from older agents.
 	RecentCrashes uint32 `protobuf:"varint,285,opt,name=recent_crashes,json=recentCrashes,proto3" json:"recent_crashes,omitempty"`
+	// Up to 100 replacements of services' files that the events do not show yet.
+	ReplacedFiles []*ReplacedFiles `protobuf:"bytes,290,rep,name=replaced_files,json=replacedFiles,proto3" json:"replaced_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1403,6 +1405,75 @@ func (x *HeartbeatRequest) GetRecentCrashes() uint32 {
 	return 0
 }
 
+func (x *HeartbeatRequest) GetReplacedFiles() []*ReplacedFiles {
+	if x != nil {
+		return x.ReplacedFiles
+	}
+	return nil
+}
+
+// ReplacedFiles says that an agent has accepted other files than those on which a partition was last served.
+type ReplacedFiles struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition *Partition             `protobuf:"bytes,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Directory string                 `protobuf:"bytes,2,opt,name=directory,proto3" json:"directory,omitempty"`
+	// When the agent noticed the files, by its clock.
+	NoticedAt     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=noticed_at,json=noticedAt,proto3" json:"noticed_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplacedFiles) Reset() {
+	*x = ReplacedFiles{}
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplacedFiles) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplacedFiles) ProtoMessage() {}
+
+func (x *ReplacedFiles) ProtoReflect() protoreflect.Message {
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplacedFiles.ProtoReflect.Descriptor instead.
+func (*ReplacedFiles) Descriptor() ([]byte, []int) {
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ReplacedFiles) GetPartition() *Partition {
+	if x != nil {
+		return x.Partition
+	}
+	return nil
+}
+
+func (x *ReplacedFiles) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
+}
+
+func (x *ReplacedFiles) GetNoticedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NoticedAt
+	}
+	return nil
+}
+
 // DepartureReport is a drained node's verdict on its own disk.
 type DepartureReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1424,7 +1495,7 @@ type DepartureReport struct {
 
 func (x *DepartureReport) Reset() {
 	*x = DepartureReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1507,7 @@ func (x *DepartureReport) String() string {
 func (*DepartureReport) ProtoMessage() {}
 
 func (x *DepartureReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[10]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1520,7 @@ func (x *DepartureReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DepartureReport.ProtoReflect.Descriptor instead.
 func (*DepartureReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{10}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DepartureReport) GetDrainRevision() uint64 {
@@ -1513,7 +1584,7 @@ type DepartureNeed struct {
 
 func (x *DepartureNeed) Reset() {
 	*x = DepartureNeed{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1596,7 @@ func (x *DepartureNeed) String() string {
 func (*DepartureNeed) ProtoMessage() {}
 
 func (x *DepartureNeed) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[11]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1609,7 @@ func (x *DepartureNeed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DepartureNeed.ProtoReflect.Descriptor instead.
 func (*DepartureNeed) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{11}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DepartureNeed) GetKind() string {
@@ -1593,7 +1664,7 @@ type CopyReport struct {
 
 func (x *CopyReport) Reset() {
 	*x = CopyReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1676,7 @@ func (x *CopyReport) String() string {
 func (*CopyReport) ProtoMessage() {}
 
 func (x *CopyReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[12]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1689,7 @@ func (x *CopyReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyReport.ProtoReflect.Descriptor instead.
 func (*CopyReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{12}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CopyReport) GetCounts() map[string]uint32 {
@@ -1661,7 +1732,7 @@ type QueuedRecords struct {
 
 func (x *QueuedRecords) Reset() {
 	*x = QueuedRecords{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1744,7 @@ func (x *QueuedRecords) String() string {
 func (*QueuedRecords) ProtoMessage() {}
 
 func (x *QueuedRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[13]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1757,7 @@ func (x *QueuedRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedRecords.ProtoReflect.Descriptor instead.
 func (*QueuedRecords) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{13}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *QueuedRecords) GetPartition() *Partition {
@@ -1726,7 +1797,7 @@ type CopyDeletion struct {
 
 func (x *CopyDeletion) Reset() {
 	*x = CopyDeletion{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1809,7 @@ func (x *CopyDeletion) String() string {
 func (*CopyDeletion) ProtoMessage() {}
 
 func (x *CopyDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[14]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1822,7 @@ func (x *CopyDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyDeletion.ProtoReflect.Descriptor instead.
 func (*CopyDeletion) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{14}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CopyDeletion) GetPartition() *Partition {
@@ -1803,7 +1874,7 @@ type AuditReport struct {
 
 func (x *AuditReport) Reset() {
 	*x = AuditReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +1886,7 @@ func (x *AuditReport) String() string {
 func (*AuditReport) ProtoMessage() {}
 
 func (x *AuditReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[15]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +1899,7 @@ func (x *AuditReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditReport.ProtoReflect.Descriptor instead.
 func (*AuditReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{15}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AuditReport) GetRunning() uint32 {
@@ -1870,7 +1941,7 @@ type AuditProblem struct {
 
 func (x *AuditProblem) Reset() {
 	*x = AuditProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +1953,7 @@ func (x *AuditProblem) String() string {
 func (*AuditProblem) ProtoMessage() {}
 
 func (x *AuditProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[16]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +1966,7 @@ func (x *AuditProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProblem.ProtoReflect.Descriptor instead.
 func (*AuditProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{16}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AuditProblem) GetPartition() *Partition {
@@ -1952,7 +2023,7 @@ type OrphanedData struct {
 
 func (x *OrphanedData) Reset() {
 	*x = OrphanedData{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2035,7 @@ func (x *OrphanedData) String() string {
 func (*OrphanedData) ProtoMessage() {}
 
 func (x *OrphanedData) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[17]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2048,7 @@ func (x *OrphanedData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanedData.ProtoReflect.Descriptor instead.
 func (*OrphanedData) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{17}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OrphanedData) GetCopy() *SetAsideCopy {
@@ -2013,7 +2084,7 @@ type HealthReport struct {
 
 func (x *HealthReport) Reset() {
 	*x = HealthReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2025,7 +2096,7 @@ func (x *HealthReport) String() string {
 func (*HealthReport) ProtoMessage() {}
 
 func (x *HealthReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[18]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2038,7 +2109,7 @@ func (x *HealthReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReport.ProtoReflect.Descriptor instead.
 func (*HealthReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{18}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HealthReport) GetChecked() uint32 {
@@ -2097,7 +2168,7 @@ type HealthProblem struct {
 
 func (x *HealthProblem) Reset() {
 	*x = HealthProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2109,7 +2180,7 @@ func (x *HealthProblem) String() string {
 func (*HealthProblem) ProtoMessage() {}
 
 func (x *HealthProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[19]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2122,7 +2193,7 @@ func (x *HealthProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthProblem.ProtoReflect.Descriptor instead.
 func (*HealthProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{19}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HealthProblem) GetPartition() *Partition {
@@ -2185,7 +2256,7 @@ type FollowReport struct {
 
 func (x *FollowReport) Reset() {
 	*x = FollowReport{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2268,7 @@ func (x *FollowReport) String() string {
 func (*FollowReport) ProtoMessage() {}
 
 func (x *FollowReport) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[20]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2281,7 @@ func (x *FollowReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowReport.ProtoReflect.Descriptor instead.
 func (*FollowReport) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{20}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FollowReport) GetTopicId() uint64 {
@@ -2273,7 +2344,7 @@ type LostPeer struct {
 
 func (x *LostPeer) Reset() {
 	*x = LostPeer{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2356,7 @@ func (x *LostPeer) String() string {
 func (*LostPeer) ProtoMessage() {}
 
 func (x *LostPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[21]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2369,7 @@ func (x *LostPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostPeer.ProtoReflect.Descriptor instead.
 func (*LostPeer) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{21}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LostPeer) GetAddress() string {
@@ -2326,7 +2397,7 @@ type PartitionProblem struct {
 
 func (x *PartitionProblem) Reset() {
 	*x = PartitionProblem{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2409,7 @@ func (x *PartitionProblem) String() string {
 func (*PartitionProblem) ProtoMessage() {}
 
 func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[22]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2422,7 @@ func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProblem.ProtoReflect.Descriptor instead.
 func (*PartitionProblem) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{22}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PartitionProblem) GetPartition() *Partition {
@@ -2382,7 +2453,7 @@ type HeartbeatResponse struct {
 	Unreachable string `protobuf:"bytes,5,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
 	// The version of the access policy. An agent with a different version fetches the policy.
 	AccessVersion uint64 `protobuf:"varint,6,opt,name=access_version,json=accessVersion,proto3" json:"access_version,omitempty"`
-	// The deletions were not recorded: send them again.
+	// The deletions and replaced files were not recorded: send them again.
 	ResendDeletions bool `protobuf:"varint,80,opt,name=resend_deletions,json=resendDeletions,proto3" json:"resend_deletions,omitempty"`
 	// The leader's revision and clock when it answered. Absent from older controllers.
 	Revision uint64                 `protobuf:"varint,230,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -2397,7 +2468,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2409,7 +2480,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[23]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2422,7 +2493,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HeartbeatResponse) GetLeaseTtl() *durationpb.Duration {
@@ -2516,7 +2587,7 @@ type ClockVote struct {
 
 func (x *ClockVote) Reset() {
 	*x = ClockVote{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2528,7 +2599,7 @@ func (x *ClockVote) String() string {
 func (*ClockVote) ProtoMessage() {}
 
 func (x *ClockVote) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[24]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2541,7 +2612,7 @@ func (x *ClockVote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockVote.ProtoReflect.Descriptor instead.
 func (*ClockVote) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClockVote) GetAgreed() *timestamppb.Timestamp {
@@ -2584,7 +2655,7 @@ type MoveOrder struct {
 
 func (x *MoveOrder) Reset() {
 	*x = MoveOrder{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2596,7 +2667,7 @@ func (x *MoveOrder) String() string {
 func (*MoveOrder) ProtoMessage() {}
 
 func (x *MoveOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[25]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2609,7 +2680,7 @@ func (x *MoveOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveOrder.ProtoReflect.Descriptor instead.
 func (*MoveOrder) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{25}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MoveOrder) GetPartition() *Partition {
@@ -2666,7 +2737,7 @@ type WatchNodeRequest struct {
 
 func (x *WatchNodeRequest) Reset() {
 	*x = WatchNodeRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2678,7 +2749,7 @@ func (x *WatchNodeRequest) String() string {
 func (*WatchNodeRequest) ProtoMessage() {}
 
 func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[26]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2691,7 +2762,7 @@ func (x *WatchNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodeRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{26}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WatchNodeRequest) GetNodeId() string {
@@ -2727,7 +2798,7 @@ type WatchNodeResponse struct {
 
 func (x *WatchNodeResponse) Reset() {
 	*x = WatchNodeResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +2810,7 @@ func (x *WatchNodeResponse) String() string {
 func (*WatchNodeResponse) ProtoMessage() {}
 
 func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[27]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +2823,7 @@ func (x *WatchNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodeResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodeResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{27}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WatchNodeResponse) GetRevision() uint64 {
@@ -2834,7 +2905,7 @@ type WatchRoutesRequest struct {
 
 func (x *WatchRoutesRequest) Reset() {
 	*x = WatchRoutesRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +2917,7 @@ func (x *WatchRoutesRequest) String() string {
 func (*WatchRoutesRequest) ProtoMessage() {}
 
 func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[28]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +2930,7 @@ func (x *WatchRoutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesRequest.ProtoReflect.Descriptor instead.
 func (*WatchRoutesRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{28}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WatchRoutesRequest) GetAfterRevision() uint64 {
@@ -2895,7 +2966,7 @@ type WatchRoutesResponse struct {
 
 func (x *WatchRoutesResponse) Reset() {
 	*x = WatchRoutesResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2907,7 +2978,7 @@ func (x *WatchRoutesResponse) String() string {
 func (*WatchRoutesResponse) ProtoMessage() {}
 
 func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[29]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2920,7 +2991,7 @@ func (x *WatchRoutesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRoutesResponse.ProtoReflect.Descriptor instead.
 func (*WatchRoutesResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{29}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WatchRoutesResponse) GetRevision() uint64 {
@@ -3001,7 +3072,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3084,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[30]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3097,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{30}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Snapshot) GetFirst() bool {
@@ -3060,7 +3131,7 @@ type Delta struct {
 
 func (x *Delta) Reset() {
 	*x = Delta{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3143,7 @@ func (x *Delta) String() string {
 func (*Delta) ProtoMessage() {}
 
 func (x *Delta) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[31]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3156,7 @@ func (x *Delta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delta.ProtoReflect.Descriptor instead.
 func (*Delta) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{31}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Delta) GetChanges() []*Change {
@@ -3104,7 +3175,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3187,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[32]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3200,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{32}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
 }
 
 // GetAssignmentRequest names a partition and, optionally, a move of it.
@@ -3145,7 +3216,7 @@ type GetAssignmentRequest struct {
 
 func (x *GetAssignmentRequest) Reset() {
 	*x = GetAssignmentRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3228,7 @@ func (x *GetAssignmentRequest) String() string {
 func (*GetAssignmentRequest) ProtoMessage() {}
 
 func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[33]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3241,7 @@ func (x *GetAssignmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentRequest.ProtoReflect.Descriptor instead.
 func (*GetAssignmentRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{33}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetAssignmentRequest) GetTopicId() uint64 {
@@ -3224,7 +3295,7 @@ type GetAssignmentResponse struct {
 
 func (x *GetAssignmentResponse) Reset() {
 	*x = GetAssignmentResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3307,7 @@ func (x *GetAssignmentResponse) String() string {
 func (*GetAssignmentResponse) ProtoMessage() {}
 
 func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[34]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3320,7 @@ func (x *GetAssignmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAssignmentResponse.ProtoReflect.Descriptor instead.
 func (*GetAssignmentResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{34}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GetAssignmentResponse) GetRevision() uint64 {
@@ -3345,7 +3416,7 @@ type TopicAbsence struct {
 
 func (x *TopicAbsence) Reset() {
 	*x = TopicAbsence{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3357,7 +3428,7 @@ func (x *TopicAbsence) String() string {
 func (*TopicAbsence) ProtoMessage() {}
 
 func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[35]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3370,7 +3441,7 @@ func (x *TopicAbsence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicAbsence.ProtoReflect.Descriptor instead.
 func (*TopicAbsence) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{35}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TopicAbsence) GetFate() TopicFate {
@@ -3426,7 +3497,7 @@ type GrantHandoffRequest struct {
 
 func (x *GrantHandoffRequest) Reset() {
 	*x = GrantHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3509,7 @@ func (x *GrantHandoffRequest) String() string {
 func (*GrantHandoffRequest) ProtoMessage() {}
 
 func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[36]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3522,7 @@ func (x *GrantHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffRequest.ProtoReflect.Descriptor instead.
 func (*GrantHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{36}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GrantHandoffRequest) GetTopicId() uint64 {
@@ -3515,7 +3586,7 @@ type GrantHandoffResponse struct {
 
 func (x *GrantHandoffResponse) Reset() {
 	*x = GrantHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3527,7 +3598,7 @@ func (x *GrantHandoffResponse) String() string {
 func (*GrantHandoffResponse) ProtoMessage() {}
 
 func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[37]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3540,7 +3611,7 @@ func (x *GrantHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantHandoffResponse.ProtoReflect.Descriptor instead.
 func (*GrantHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{37}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GrantHandoffResponse) GetRevision() uint64 {
@@ -3581,7 +3652,7 @@ type RevokeHandoffRequest struct {
 
 func (x *RevokeHandoffRequest) Reset() {
 	*x = RevokeHandoffRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3593,7 +3664,7 @@ func (x *RevokeHandoffRequest) String() string {
 func (*RevokeHandoffRequest) ProtoMessage() {}
 
 func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[38]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3606,7 +3677,7 @@ func (x *RevokeHandoffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffRequest.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{38}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RevokeHandoffRequest) GetTopicId() uint64 {
@@ -3672,7 +3743,7 @@ type OpenFailure struct {
 
 func (x *OpenFailure) Reset() {
 	*x = OpenFailure{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +3755,7 @@ func (x *OpenFailure) String() string {
 func (*OpenFailure) ProtoMessage() {}
 
 func (x *OpenFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[39]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3768,7 @@ func (x *OpenFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFailure.ProtoReflect.Descriptor instead.
 func (*OpenFailure) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{39}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *OpenFailure) GetNodeId() string {
@@ -3758,7 +3829,7 @@ type RevokeHandoffResponse struct {
 
 func (x *RevokeHandoffResponse) Reset() {
 	*x = RevokeHandoffResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3770,7 +3841,7 @@ func (x *RevokeHandoffResponse) String() string {
 func (*RevokeHandoffResponse) ProtoMessage() {}
 
 func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[40]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3783,7 +3854,7 @@ func (x *RevokeHandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeHandoffResponse.ProtoReflect.Descriptor instead.
 func (*RevokeHandoffResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{40}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RevokeHandoffResponse) GetRevision() uint64 {
@@ -3829,7 +3900,7 @@ type CompleteMoveRequest struct {
 
 func (x *CompleteMoveRequest) Reset() {
 	*x = CompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3841,7 +3912,7 @@ func (x *CompleteMoveRequest) String() string {
 func (*CompleteMoveRequest) ProtoMessage() {}
 
 func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[41]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3854,7 +3925,7 @@ func (x *CompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*CompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{41}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CompleteMoveRequest) GetTopicId() uint64 {
@@ -3903,7 +3974,7 @@ type CompleteMoveResponse struct {
 
 func (x *CompleteMoveResponse) Reset() {
 	*x = CompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3915,7 +3986,7 @@ func (x *CompleteMoveResponse) String() string {
 func (*CompleteMoveResponse) ProtoMessage() {}
 
 func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[42]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3928,7 +3999,7 @@ func (x *CompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*CompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{42}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CompleteMoveResponse) GetRevision() uint64 {
@@ -3965,7 +4036,7 @@ type ForceCompleteMoveRequest struct {
 
 func (x *ForceCompleteMoveRequest) Reset() {
 	*x = ForceCompleteMoveRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3977,7 +4048,7 @@ func (x *ForceCompleteMoveRequest) String() string {
 func (*ForceCompleteMoveRequest) ProtoMessage() {}
 
 func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[43]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3990,7 +4061,7 @@ func (x *ForceCompleteMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveRequest.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{43}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ForceCompleteMoveRequest) GetTopicId() uint64 {
@@ -4053,7 +4124,7 @@ type ForceCompleteMoveResponse struct {
 
 func (x *ForceCompleteMoveResponse) Reset() {
 	*x = ForceCompleteMoveResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4136,7 @@ func (x *ForceCompleteMoveResponse) String() string {
 func (*ForceCompleteMoveResponse) ProtoMessage() {}
 
 func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[44]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4149,7 @@ func (x *ForceCompleteMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceCompleteMoveResponse.ProtoReflect.Descriptor instead.
 func (*ForceCompleteMoveResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{44}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ForceCompleteMoveResponse) GetRevision() uint64 {
@@ -4113,7 +4184,7 @@ type ReportOpenedRequest struct {
 
 func (x *ReportOpenedRequest) Reset() {
 	*x = ReportOpenedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4125,7 +4196,7 @@ func (x *ReportOpenedRequest) String() string {
 func (*ReportOpenedRequest) ProtoMessage() {}
 
 func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[45]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4138,7 +4209,7 @@ func (x *ReportOpenedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedRequest.ProtoReflect.Descriptor instead.
 func (*ReportOpenedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{45}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReportOpenedRequest) GetTopicId() uint64 {
@@ -4193,7 +4264,7 @@ type ReportOpenedResponse struct {
 
 func (x *ReportOpenedResponse) Reset() {
 	*x = ReportOpenedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4205,7 +4276,7 @@ func (x *ReportOpenedResponse) String() string {
 func (*ReportOpenedResponse) ProtoMessage() {}
 
 func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[46]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4218,7 +4289,7 @@ func (x *ReportOpenedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportOpenedResponse.ProtoReflect.Descriptor instead.
 func (*ReportOpenedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{46}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReportOpenedResponse) GetRevision() uint64 {
@@ -4241,7 +4312,7 @@ type ReportReclaimedRequest struct {
 
 func (x *ReportReclaimedRequest) Reset() {
 	*x = ReportReclaimedRequest{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[47]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4324,7 @@ func (x *ReportReclaimedRequest) String() string {
 func (*ReportReclaimedRequest) ProtoMessage() {}
 
 func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[47]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4337,7 @@ func (x *ReportReclaimedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedRequest.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedRequest) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{47}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReportReclaimedRequest) GetTopicId() uint64 {
@@ -4307,7 +4378,7 @@ type ReportReclaimedResponse struct {
 
 func (x *ReportReclaimedResponse) Reset() {
 	*x = ReportReclaimedResponse{}
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[48]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4319,7 +4390,7 @@ func (x *ReportReclaimedResponse) String() string {
 func (*ReportReclaimedResponse) ProtoMessage() {}
 
 func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_naradplane_v1_node_service_proto_msgTypes[48]
+	mi := &file_naradplane_v1_node_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4332,7 +4403,7 @@ func (x *ReportReclaimedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReclaimedResponse.ProtoReflect.Descriptor instead.
 func (*ReportReclaimedResponse) Descriptor() ([]byte, []int) {
-	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{48}
+	return file_naradplane_v1_node_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReportReclaimedResponse) GetRevision() uint64 {
@@ -4414,7 +4485,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\x82\x14\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xc8\x14\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -4475,12 +4546,18 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\brebooted\x18\xd4\x01 \x01(\bH\x01R\brebooted\x88\x01\x01\x12B\n" +
 	"\x0ekept_addresses\x18\xf0\x01 \x03(\v2\x1a.naradplane.v1.KeptAddressR\rkeptAddresses\x12=\n" +
 	"\tdeparture\x18\xfa\x01 \x01(\v2\x1e.naradplane.v1.DepartureReportR\tdeparture\x12&\n" +
-	"\x0erecent_crashes\x18\x9d\x02 \x01(\rR\rrecentCrashes\x1a9\n" +
+	"\x0erecent_crashes\x18\x9d\x02 \x01(\rR\rrecentCrashes\x12D\n" +
+	"\x0ereplaced_files\x18\xa2\x02 \x03(\v2\x1c.naradplane.v1.ReplacedFilesR\rreplacedFiles\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0f\n" +
 	"\r_copied_bytesB\v\n" +
-	"\t_rebooted\"\x9c\x02\n" +
+	"\t_rebooted\"\xa0\x01\n" +
+	"\rReplacedFiles\x126\n" +
+	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x1c\n" +
+	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x129\n" +
+	"\n" +
+	"noticed_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tnoticedAt\"\x9c\x02\n" +
 	"\x0fDepartureReport\x12%\n" +
 	"\x0edrain_revision\x18\x01 \x01(\x04R\rdrainRevision\x12#\n" +
 	"\rseen_revision\x18\x02 \x01(\x04R\fseenRevision\x12%\n" +
@@ -4749,7 +4826,7 @@ func file_naradplane_v1_node_service_proto_rawDescGZIP() []byte {
 }
 
 var file_naradplane_v1_node_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_naradplane_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(MoveState)(0),                    // 0: naradplane.v1.MoveState
 	(TopicFate)(0),                    // 1: naradplane.v1.TopicFate
@@ -4763,175 +4840,179 @@ var file_naradplane_v1_node_service_proto_goTypes = []any{
 	(*PartitionSize)(nil),             // 9: naradplane.v1.PartitionSize
 	(*SetBack)(nil),                   // 10: naradplane.v1.SetBack
 	(*HeartbeatRequest)(nil),          // 11: naradplane.v1.HeartbeatRequest
-	(*DepartureReport)(nil),           // 12: naradplane.v1.DepartureReport
-	(*DepartureNeed)(nil),             // 13: naradplane.v1.DepartureNeed
-	(*CopyReport)(nil),                // 14: naradplane.v1.CopyReport
-	(*QueuedRecords)(nil),             // 15: naradplane.v1.QueuedRecords
-	(*CopyDeletion)(nil),              // 16: naradplane.v1.CopyDeletion
-	(*AuditReport)(nil),               // 17: naradplane.v1.AuditReport
-	(*AuditProblem)(nil),              // 18: naradplane.v1.AuditProblem
-	(*OrphanedData)(nil),              // 19: naradplane.v1.OrphanedData
-	(*HealthReport)(nil),              // 20: naradplane.v1.HealthReport
-	(*HealthProblem)(nil),             // 21: naradplane.v1.HealthProblem
-	(*FollowReport)(nil),              // 22: naradplane.v1.FollowReport
-	(*LostPeer)(nil),                  // 23: naradplane.v1.LostPeer
-	(*PartitionProblem)(nil),          // 24: naradplane.v1.PartitionProblem
-	(*HeartbeatResponse)(nil),         // 25: naradplane.v1.HeartbeatResponse
-	(*ClockVote)(nil),                 // 26: naradplane.v1.ClockVote
-	(*MoveOrder)(nil),                 // 27: naradplane.v1.MoveOrder
-	(*WatchNodeRequest)(nil),          // 28: naradplane.v1.WatchNodeRequest
-	(*WatchNodeResponse)(nil),         // 29: naradplane.v1.WatchNodeResponse
-	(*WatchRoutesRequest)(nil),        // 30: naradplane.v1.WatchRoutesRequest
-	(*WatchRoutesResponse)(nil),       // 31: naradplane.v1.WatchRoutesResponse
-	(*Snapshot)(nil),                  // 32: naradplane.v1.Snapshot
-	(*Delta)(nil),                     // 33: naradplane.v1.Delta
-	(*Progress)(nil),                  // 34: naradplane.v1.Progress
-	(*GetAssignmentRequest)(nil),      // 35: naradplane.v1.GetAssignmentRequest
-	(*GetAssignmentResponse)(nil),     // 36: naradplane.v1.GetAssignmentResponse
-	(*TopicAbsence)(nil),              // 37: naradplane.v1.TopicAbsence
-	(*GrantHandoffRequest)(nil),       // 38: naradplane.v1.GrantHandoffRequest
-	(*GrantHandoffResponse)(nil),      // 39: naradplane.v1.GrantHandoffResponse
-	(*RevokeHandoffRequest)(nil),      // 40: naradplane.v1.RevokeHandoffRequest
-	(*OpenFailure)(nil),               // 41: naradplane.v1.OpenFailure
-	(*RevokeHandoffResponse)(nil),     // 42: naradplane.v1.RevokeHandoffResponse
-	(*CompleteMoveRequest)(nil),       // 43: naradplane.v1.CompleteMoveRequest
-	(*CompleteMoveResponse)(nil),      // 44: naradplane.v1.CompleteMoveResponse
-	(*ForceCompleteMoveRequest)(nil),  // 45: naradplane.v1.ForceCompleteMoveRequest
-	(*ForceCompleteMoveResponse)(nil), // 46: naradplane.v1.ForceCompleteMoveResponse
-	(*ReportOpenedRequest)(nil),       // 47: naradplane.v1.ReportOpenedRequest
-	(*ReportOpenedResponse)(nil),      // 48: naradplane.v1.ReportOpenedResponse
-	(*ReportReclaimedRequest)(nil),    // 49: naradplane.v1.ReportReclaimedRequest
-	(*ReportReclaimedResponse)(nil),   // 50: naradplane.v1.ReportReclaimedResponse
-	nil,                               // 51: naradplane.v1.HeartbeatRequest.LabelsEntry
-	nil,                               // 52: naradplane.v1.CopyReport.CountsEntry
-	nil,                               // 53: naradplane.v1.HealthReport.UnhealthyEntry
-	(*Node)(nil),                      // 54: naradplane.v1.Node
-	(*PartitionOffset)(nil),           // 55: naradplane.v1.PartitionOffset
-	(*Partition)(nil),                 // 56: naradplane.v1.Partition
-	(*Topic)(nil),                     // 57: naradplane.v1.Topic
-	(*MoveProgress)(nil),              // 58: naradplane.v1.MoveProgress
-	(*NodeStore)(nil),                 // 59: naradplane.v1.NodeStore
-	(*Disk)(nil),                      // 60: naradplane.v1.Disk
-	(*SetAsideCopy)(nil),              // 61: naradplane.v1.SetAsideCopy
-	(*durationpb.Duration)(nil),       // 62: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),     // 63: google.protobuf.Timestamp
-	(*KeptAddress)(nil),               // 64: naradplane.v1.KeptAddress
-	(*Change)(nil),                    // 65: naradplane.v1.Change
-	(*Assignment)(nil),                // 66: naradplane.v1.Assignment
-	(*Outcome)(nil),                   // 67: naradplane.v1.Outcome
-	(*HomePath)(nil),                  // 68: naradplane.v1.HomePath
-	(*MoveStats)(nil),                 // 69: naradplane.v1.MoveStats
+	(*ReplacedFiles)(nil),             // 12: naradplane.v1.ReplacedFiles
+	(*DepartureReport)(nil),           // 13: naradplane.v1.DepartureReport
+	(*DepartureNeed)(nil),             // 14: naradplane.v1.DepartureNeed
+	(*CopyReport)(nil),                // 15: naradplane.v1.CopyReport
+	(*QueuedRecords)(nil),             // 16: naradplane.v1.QueuedRecords
+	(*CopyDeletion)(nil),              // 17: naradplane.v1.CopyDeletion
+	(*AuditReport)(nil),               // 18: naradplane.v1.AuditReport
+	(*AuditProblem)(nil),              // 19: naradplane.v1.AuditProblem
+	(*OrphanedData)(nil),              // 20: naradplane.v1.OrphanedData
+	(*HealthReport)(nil),              // 21: naradplane.v1.HealthReport
+	(*HealthProblem)(nil),             // 22: naradplane.v1.HealthProblem
+	(*FollowReport)(nil),              // 23: naradplane.v1.FollowReport
+	(*LostPeer)(nil),                  // 24: naradplane.v1.LostPeer
+	(*PartitionProblem)(nil),          // 25: naradplane.v1.PartitionProblem
+	(*HeartbeatResponse)(nil),         // 26: naradplane.v1.HeartbeatResponse
+	(*ClockVote)(nil),                 // 27: naradplane.v1.ClockVote
+	(*MoveOrder)(nil),                 // 28: naradplane.v1.MoveOrder
+	(*WatchNodeRequest)(nil),          // 29: naradplane.v1.WatchNodeRequest
+	(*WatchNodeResponse)(nil),         // 30: naradplane.v1.WatchNodeResponse
+	(*WatchRoutesRequest)(nil),        // 31: naradplane.v1.WatchRoutesRequest
+	(*WatchRoutesResponse)(nil),       // 32: naradplane.v1.WatchRoutesResponse
+	(*Snapshot)(nil),                  // 33: naradplane.v1.Snapshot
+	(*Delta)(nil),                     // 34: naradplane.v1.Delta
+	(*Progress)(nil),                  // 35: naradplane.v1.Progress
+	(*GetAssignmentRequest)(nil),      // 36: naradplane.v1.GetAssignmentRequest
+	(*GetAssignmentResponse)(nil),     // 37: naradplane.v1.GetAssignmentResponse
+	(*TopicAbsence)(nil),              // 38: naradplane.v1.TopicAbsence
+	(*GrantHandoffRequest)(nil),       // 39: naradplane.v1.GrantHandoffRequest
+	(*GrantHandoffResponse)(nil),      // 40: naradplane.v1.GrantHandoffResponse
+	(*RevokeHandoffRequest)(nil),      // 41: naradplane.v1.RevokeHandoffRequest
+	(*OpenFailure)(nil),               // 42: naradplane.v1.OpenFailure
+	(*RevokeHandoffResponse)(nil),     // 43: naradplane.v1.RevokeHandoffResponse
+	(*CompleteMoveRequest)(nil),       // 44: naradplane.v1.CompleteMoveRequest
+	(*CompleteMoveResponse)(nil),      // 45: naradplane.v1.CompleteMoveResponse
+	(*ForceCompleteMoveRequest)(nil),  // 46: naradplane.v1.ForceCompleteMoveRequest
+	(*ForceCompleteMoveResponse)(nil), // 47: naradplane.v1.ForceCompleteMoveResponse
+	(*ReportOpenedRequest)(nil),       // 48: naradplane.v1.ReportOpenedRequest
+	(*ReportOpenedResponse)(nil),      // 49: naradplane.v1.ReportOpenedResponse
+	(*ReportReclaimedRequest)(nil),    // 50: naradplane.v1.ReportReclaimedRequest
+	(*ReportReclaimedResponse)(nil),   // 51: naradplane.v1.ReportReclaimedResponse
+	nil,                               // 52: naradplane.v1.HeartbeatRequest.LabelsEntry
+	nil,                               // 53: naradplane.v1.CopyReport.CountsEntry
+	nil,                               // 54: naradplane.v1.HealthReport.UnhealthyEntry
+	(*Node)(nil),                      // 55: naradplane.v1.Node
+	(*PartitionOffset)(nil),           // 56: naradplane.v1.PartitionOffset
+	(*Partition)(nil),                 // 57: naradplane.v1.Partition
+	(*Topic)(nil),                     // 58: naradplane.v1.Topic
+	(*MoveProgress)(nil),              // 59: naradplane.v1.MoveProgress
+	(*NodeStore)(nil),                 // 60: naradplane.v1.NodeStore
+	(*Disk)(nil),                      // 61: naradplane.v1.Disk
+	(*SetAsideCopy)(nil),              // 62: naradplane.v1.SetAsideCopy
+	(*durationpb.Duration)(nil),       // 63: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),     // 64: google.protobuf.Timestamp
+	(*KeptAddress)(nil),               // 65: naradplane.v1.KeptAddress
+	(*Change)(nil),                    // 66: naradplane.v1.Change
+	(*Assignment)(nil),                // 67: naradplane.v1.Assignment
+	(*Outcome)(nil),                   // 68: naradplane.v1.Outcome
+	(*HomePath)(nil),                  // 69: naradplane.v1.HomePath
+	(*MoveStats)(nil),                 // 70: naradplane.v1.MoveStats
 }
 var file_naradplane_v1_node_service_proto_depIdxs = []int32{
 	3,  // 0: naradplane.v1.RegisterNodeRequest.process:type_name -> naradplane.v1.AgentProcess
-	54, // 1: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
-	55, // 2: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
-	56, // 3: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
+	55, // 1: naradplane.v1.RegisterNodeResponse.node:type_name -> naradplane.v1.Node
+	56, // 2: naradplane.v1.RegisterNodeResponse.known_hwms:type_name -> naradplane.v1.PartitionOffset
+	57, // 3: naradplane.v1.CopyClaim.partition:type_name -> naradplane.v1.Partition
 	6,  // 4: naradplane.v1.CopyClaim.markers:type_name -> naradplane.v1.OutboundMove
 	5,  // 5: naradplane.v1.ClaimPartitionsRequest.claims:type_name -> naradplane.v1.CopyClaim
-	57, // 6: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
-	57, // 7: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
-	56, // 8: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
-	55, // 9: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
-	58, // 10: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
-	55, // 11: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
+	58, // 6: naradplane.v1.ClaimPartitionsRequest.topics:type_name -> naradplane.v1.Topic
+	58, // 7: naradplane.v1.ClaimPartitionsRequest.retentions:type_name -> naradplane.v1.Topic
+	57, // 8: naradplane.v1.PartitionSize.partition:type_name -> naradplane.v1.Partition
+	56, // 9: naradplane.v1.SetBack.missing:type_name -> naradplane.v1.PartitionOffset
+	59, // 10: naradplane.v1.HeartbeatRequest.moves:type_name -> naradplane.v1.MoveProgress
+	56, // 11: naradplane.v1.HeartbeatRequest.outbound_hwms:type_name -> naradplane.v1.PartitionOffset
 	9,  // 12: naradplane.v1.HeartbeatRequest.sizes:type_name -> naradplane.v1.PartitionSize
 	3,  // 13: naradplane.v1.HeartbeatRequest.process:type_name -> naradplane.v1.AgentProcess
-	24, // 14: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
-	23, // 15: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
+	25, // 14: naradplane.v1.HeartbeatRequest.unserved:type_name -> naradplane.v1.PartitionProblem
+	24, // 15: naradplane.v1.HeartbeatRequest.lost_peers:type_name -> naradplane.v1.LostPeer
 	10, // 16: naradplane.v1.HeartbeatRequest.set_back:type_name -> naradplane.v1.SetBack
-	56, // 17: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
-	59, // 18: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
-	51, // 19: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
-	22, // 20: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
-	20, // 21: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
-	19, // 22: naradplane.v1.HeartbeatRequest.orphans:type_name -> naradplane.v1.OrphanedData
-	17, // 23: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
-	16, // 24: naradplane.v1.HeartbeatRequest.deletions:type_name -> naradplane.v1.CopyDeletion
-	60, // 25: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
-	15, // 26: naradplane.v1.HeartbeatRequest.undelivered:type_name -> naradplane.v1.QueuedRecords
-	61, // 27: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
-	62, // 28: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
-	63, // 29: naradplane.v1.HeartbeatRequest.time:type_name -> google.protobuf.Timestamp
-	14, // 30: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
-	64, // 31: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
-	12, // 32: naradplane.v1.HeartbeatRequest.departure:type_name -> naradplane.v1.DepartureReport
-	13, // 33: naradplane.v1.DepartureReport.needs:type_name -> naradplane.v1.DepartureNeed
-	56, // 34: naradplane.v1.DepartureNeed.partition:type_name -> naradplane.v1.Partition
-	52, // 35: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
-	61, // 36: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
-	21, // 37: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
-	56, // 38: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
-	56, // 39: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
-	18, // 40: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
-	56, // 41: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
-	61, // 42: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
-	21, // 43: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	53, // 44: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	21, // 45: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
-	56, // 46: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	62, // 47: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	56, // 48: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	62, // 49: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
-	27, // 50: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	63, // 51: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
-	26, // 52: naradplane.v1.HeartbeatResponse.clock_vote:type_name -> naradplane.v1.ClockVote
-	63, // 53: naradplane.v1.ClockVote.agreed:type_name -> google.protobuf.Timestamp
-	63, // 54: naradplane.v1.ClockVote.earliest:type_name -> google.protobuf.Timestamp
-	63, // 55: naradplane.v1.ClockVote.latest:type_name -> google.protobuf.Timestamp
-	56, // 56: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
-	32, // 57: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	33, // 58: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
-	34, // 59: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
-	32, // 60: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	33, // 61: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
-	34, // 62: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	65, // 63: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	65, // 64: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	66, // 65: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
-	0,  // 66: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	67, // 67: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	54, // 68: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	37, // 69: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
-	1,  // 70: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
-	63, // 71: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
-	68, // 72: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
-	41, // 73: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
-	69, // 74: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
-	67, // 75: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	66, // 76: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	67, // 77: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	67, // 78: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	69, // 79: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	2,  // 80: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	11, // 81: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	7,  // 82: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	28, // 83: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	30, // 84: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	35, // 85: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	38, // 86: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	40, // 87: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	43, // 88: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	45, // 89: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	47, // 90: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	49, // 91: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	4,  // 92: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	25, // 93: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	8,  // 94: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	29, // 95: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	31, // 96: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	36, // 97: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	39, // 98: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	42, // 99: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	44, // 100: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	46, // 101: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	48, // 102: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	50, // 103: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	92, // [92:104] is the sub-list for method output_type
-	80, // [80:92] is the sub-list for method input_type
-	80, // [80:80] is the sub-list for extension type_name
-	80, // [80:80] is the sub-list for extension extendee
-	0,  // [0:80] is the sub-list for field type_name
+	57, // 17: naradplane.v1.HeartbeatRequest.opening:type_name -> naradplane.v1.Partition
+	60, // 18: naradplane.v1.HeartbeatRequest.stores:type_name -> naradplane.v1.NodeStore
+	52, // 19: naradplane.v1.HeartbeatRequest.labels:type_name -> naradplane.v1.HeartbeatRequest.LabelsEntry
+	23, // 20: naradplane.v1.HeartbeatRequest.following:type_name -> naradplane.v1.FollowReport
+	21, // 21: naradplane.v1.HeartbeatRequest.health:type_name -> naradplane.v1.HealthReport
+	20, // 22: naradplane.v1.HeartbeatRequest.orphans:type_name -> naradplane.v1.OrphanedData
+	18, // 23: naradplane.v1.HeartbeatRequest.audits:type_name -> naradplane.v1.AuditReport
+	17, // 24: naradplane.v1.HeartbeatRequest.deletions:type_name -> naradplane.v1.CopyDeletion
+	61, // 25: naradplane.v1.HeartbeatRequest.disks:type_name -> naradplane.v1.Disk
+	16, // 26: naradplane.v1.HeartbeatRequest.undelivered:type_name -> naradplane.v1.QueuedRecords
+	62, // 27: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
+	63, // 28: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
+	64, // 29: naradplane.v1.HeartbeatRequest.time:type_name -> google.protobuf.Timestamp
+	15, // 30: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
+	65, // 31: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
+	13, // 32: naradplane.v1.HeartbeatRequest.departure:type_name -> naradplane.v1.DepartureReport
+	12, // 33: naradplane.v1.HeartbeatRequest.replaced_files:type_name -> naradplane.v1.ReplacedFiles
+	57, // 34: naradplane.v1.ReplacedFiles.partition:type_name -> naradplane.v1.Partition
+	64, // 35: naradplane.v1.ReplacedFiles.noticed_at:type_name -> google.protobuf.Timestamp
+	14, // 36: naradplane.v1.DepartureReport.needs:type_name -> naradplane.v1.DepartureNeed
+	57, // 37: naradplane.v1.DepartureNeed.partition:type_name -> naradplane.v1.Partition
+	53, // 38: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
+	62, // 39: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
+	22, // 40: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
+	57, // 41: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
+	57, // 42: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
+	19, // 43: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
+	57, // 44: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
+	62, // 45: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
+	22, // 46: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
+	54, // 47: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	22, // 48: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
+	57, // 49: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	63, // 50: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	57, // 51: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	63, // 52: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	28, // 53: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
+	64, // 54: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
+	27, // 55: naradplane.v1.HeartbeatResponse.clock_vote:type_name -> naradplane.v1.ClockVote
+	64, // 56: naradplane.v1.ClockVote.agreed:type_name -> google.protobuf.Timestamp
+	64, // 57: naradplane.v1.ClockVote.earliest:type_name -> google.protobuf.Timestamp
+	64, // 58: naradplane.v1.ClockVote.latest:type_name -> google.protobuf.Timestamp
+	57, // 59: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	33, // 60: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	34, // 61: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
+	35, // 62: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
+	33, // 63: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	34, // 64: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
+	35, // 65: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
+	66, // 66: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	66, // 67: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	67, // 68: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	0,  // 69: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
+	68, // 70: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	55, // 71: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	38, // 72: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
+	1,  // 73: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
+	64, // 74: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
+	69, // 75: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
+	42, // 76: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
+	70, // 77: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
+	68, // 78: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	67, // 79: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	68, // 80: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	68, // 81: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	70, // 82: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	2,  // 83: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	11, // 84: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	7,  // 85: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	29, // 86: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	31, // 87: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	36, // 88: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	39, // 89: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	41, // 90: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	44, // 91: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	46, // 92: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	48, // 93: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	50, // 94: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	4,  // 95: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	26, // 96: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	8,  // 97: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	30, // 98: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	32, // 99: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	37, // 100: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	40, // 101: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	43, // 102: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	45, // 103: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	47, // 104: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	49, // 105: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	51, // 106: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	95, // [95:107] is the sub-list for method output_type
+	83, // [83:95] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }
@@ -4942,12 +5023,12 @@ func file_naradplane_v1_node_service_proto_init() {
 	file_naradplane_v1_needs_proto_init()
 	file_naradplane_v1_types_proto_init()
 	file_naradplane_v1_node_service_proto_msgTypes[9].OneofWrappers = []any{}
-	file_naradplane_v1_node_service_proto_msgTypes[27].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[28].OneofWrappers = []any{
 		(*WatchNodeResponse_Snapshot)(nil),
 		(*WatchNodeResponse_Delta)(nil),
 		(*WatchNodeResponse_Progress)(nil),
 	}
-	file_naradplane_v1_node_service_proto_msgTypes[29].OneofWrappers = []any{
+	file_naradplane_v1_node_service_proto_msgTypes[30].OneofWrappers = []any{
 		(*WatchRoutesResponse_Snapshot)(nil),
 		(*WatchRoutesResponse_Delta)(nil),
 		(*WatchRoutesResponse_Progress)(nil),
@@ -4958,7 +5039,7 @@ func file_naradplane_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_naradplane_v1_node_service_proto_rawDesc), len(file_naradplane_v1_node_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   52,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -298,28 +298,54 @@ func (d *decommission) recordsReleased(ctx context.Context, m *planev1.Member) b
 	return err == nil && feature.Cluster(upgrade.GetLevel()) >= feature.RemovalStatement
 }
 
-// retained returns one line for each removed node that has left files on its host. answered is false if the audit log
-// could not be read.
-func (d *decommission) retained(ctx context.Context) (lines cmdline.Message, answered bool, err error) {
+// leftovers is what an operator must know before deleting the removed nodes' data.
+type leftovers struct {
+	// retained has one line for each node that has left files on its host.
+	retained cmdline.Message
+	// replaced has one line for each replacement of a service's files, after which the host may have newer data.
+	replaced cmdline.Message
+}
+
+// leftovers reads the removed nodes' events. answered is false if the audit log could not be read.
+func (d *decommission) leftovers(ctx context.Context) (left leftovers, answered bool, err error) {
+	const maxEvents = 10_000 // the limit of ListEvents
 	for _, id := range d.ids {
-		m, err := call(ctx, d.app, clients.ListEvents, &planev1.ListEventsRequest{Node: id})
+		m, err := call(ctx, d.app, clients.ListEvents, &planev1.ListEventsRequest{Node: id, Limit: maxEvents})
 		if err != nil {
-			return lines, false, err
+			return left, false, err
 		}
 		removal, err := removalOf(id, cmp.Or(d.seen[id].GetNode().GetDrainRevision(), d.began), m.GetEvents())
 		if err != nil {
-			return lines, true, err
+			return left, true, err
 		}
-		switch left := removal.GetResult(); {
-		case strings.HasPrefix(left, cluster.ReleasedServicesPrefix),
-			strings.HasPrefix(left, cluster.ForeignFilesPrefix):
-			lines = cmdline.Sprintf("%s%s: %s\n", lines, id, left)
-		case strings.HasPrefix(left, cluster.RetainedCopiesPrefix):
-			lines = cmdline.Sprintf("%s%s: %s; delete them once you have checked the new owners' data\n", lines, id,
-				left)
+		switch result := removal.GetResult(); {
+		case strings.HasPrefix(result, cluster.ReleasedServicesPrefix),
+			strings.HasPrefix(result, cluster.ForeignFilesPrefix):
+			left.retained = cmdline.Sprintf("%s%s: %s\n", left.retained, id, result)
+		case strings.HasPrefix(result, cluster.RetainedCopiesPrefix):
+			left.retained = cmdline.Sprintf("%s%s: %s; delete them once you have checked the new owners' data\n",
+				left.retained, id, result)
+		}
+		for _, e := range replacementsSinceJoin(m.GetEvents()) {
+			left.replaced = cmdline.Sprintf("%swarning: on %s, %s; unless you replaced them on purpose, check the "+
+				"data before you wipe any disk of that host\n", left.replaced, id, e.GetResult())
 		}
 	}
-	return lines, true, nil
+	return left, true, nil
+}
+
+// replacementsSinceJoin returns the files_replaced events among a node's, omitting those of an earlier member with the
+// same ID.
+func replacementsSinceJoin(events []*planev1.Event) (out []*planev1.Event) {
+	for _, e := range events {
+		switch e.GetKind() {
+		case planev1.EventKind_EVENT_KIND_NODE_JOINED:
+			out = nil
+		case planev1.EventKind_EVENT_KIND_FILES_REPLACED:
+			out = append(out, e)
+		}
+	}
+	return out
 }
 
 // removalOf returns the event that has completed a node's drain. Absence from the member list is not enough: the node
@@ -369,14 +395,15 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			showDrain(shown, left)
 			return false, nil
 		}
-		retained, answered, err := d.retained(ctx)
+		files, answered, err := d.leftovers(ctx)
 		if err != nil {
 			return answered, err
 		}
 		shown.end()
-		unreached, but := unreachedClause(d.warnUnreached(ctx, "")), d.exceptions(ctx, retained.String() != "")
+		unreached, but := unreachedClause(d.warnUnreached(ctx, "")), d.exceptions(ctx, files.retained.String() != "")
+		defer cmdline.Fprintf(d.stderr, "%s", files.replaced)
 		if (d.output == "json" || d.output == "yaml") && but != "" { // the member list cannot name these files
-			cmdline.Fprintf(d.stderr, "you can now delete the data of %s%s\n%s", names, but, retained)
+			cmdline.Fprintf(d.stderr, "you can now delete the data of %s%s\n%s", names, but, files.retained)
 		}
 		return true, d.print(m, func(w io.Writer) {
 			has, its := "has", "its"
@@ -384,7 +411,7 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 				has, its = "have", "their"
 			}
 			cmdline.Fprintf(w, "%s %s left the cluster after %s%s; you can now delete %s data%s\n%s", names, has,
-				time.Since(started).Round(100*time.Millisecond), unreached, its, but, retained)
+				time.Since(started).Round(100*time.Millisecond), unreached, its, but, files.retained)
 		})
 	}, func(ctx context.Context) error {
 		return withCode(codeTimeout,
