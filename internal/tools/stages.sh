@@ -25,7 +25,8 @@ timed() {
   local name=${*:2} log result=ok wall user system TIMEFORMAT='%0R %0U %0S'
   log=$(log_of "$name")
   echo "=== $name" >>"$log"
-  { time "${@:2}" >>"$log" 2>&1 </dev/null; } 2>"$log.time" || result=FAILED failed=1
+  # Without the subshell, time would add the CPU time of a background lane that ends meanwhile.
+  (time "${@:2}" >>"$log" 2>&1 </dev/null) 2>"$log.time" || result=FAILED failed=1
   read -r wall user system < <(tail -n 1 "$log.time")
   echo "=== $name: $result after $(clock "$wall")" >>"$log"
   printf '%s\t%s\t%s\t%s\t%s\n' "$name" "$1" "$(clock "$wall")" "$(clock $((user + system)))" $result >>"$stages/table"
