@@ -55,7 +55,7 @@ func (c *clockCheck) observeResponse(res *planev1.HeartbeatResponse) {
 		return
 	}
 	c.known.Store(new(c.knowledge().After(clocks.Vote{
-		Agreed:   receivedClock(v.GetAgreed()),
+		Agreed: receivedClock(v.GetAgreed()), Partial: v.GetPartial(),
 		Earliest: receivedClock(v.GetEarliest()), Latest: receivedClock(v.GetLatest()),
 	})))
 }
@@ -77,6 +77,15 @@ func (c *clockCheck) skew() time.Duration {
 		return 0
 	}
 	return own.Wall.Sub(k.Vote.Agreed.At(own.Taken))
+}
+
+// timeDespiteVote returns the last agreed time while the agent refuses the leader's vote, and otherwise nil.
+func (c *clockCheck) timeDespiteVote() *timestamppb.Timestamp {
+	k := c.knowledge()
+	if !k.Refusing {
+		return nil
+	}
+	return timestamppb.New(k.LastAgreed.At(time.Now()))
 }
 
 // loadAgreedTime loads the last agreed time, which checks the clock until the first vote. The cached view must have

@@ -34,6 +34,7 @@ func (a *Agent) report(all bool) *planev1.HeartbeatRequest {
 	if skew := a.session.clock.skew(); skew != 0 {
 		req.ClockSkew = durationpb.New(skew)
 	}
+	req.LastAgreedTime = a.session.clock.timeDespiteVote()
 	req.Version, req.StrayControllers = buildinfo.Version, a.client.bound.Strays()
 	if !a.session.LeaseValid() {
 		a.mover.NoteOutage()

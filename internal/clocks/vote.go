@@ -34,14 +34,18 @@ func (r Reading) At(now time.Time) time.Time {
 type Ballot struct {
 	// Host is equal for the daemons that share a clock.
 	Host string
-	// Clock is unknown if the daemon is still awaited. A daemon that abstains has no ballot.
+	// Clock is unknown if the daemon is still awaited, or abstains.
 	Clock Reading
+	// Abstains means that the count does not wait for the daemon's clock.
+	Abstains bool
 }
 
 // Vote is the result of a count. The zero value means that the awaited hosts may still decide the vote.
 type Vote struct {
-	// Agreed is the time of more than half of the hosts.
+	// Agreed is the time of more than half of the hosts that do not abstain.
 	Agreed Reading
+	// Partial means that Agreed has no majority of all known hosts, including those that abstain.
+	Partial bool
 	// Earliest and Latest are known instead if no time has a majority.
 	Earliest, Latest Reading
 }
@@ -53,10 +57,11 @@ func (v Vote) Tied() bool { return v.Earliest.Known() }
 //
 // Invariant I9: an awaited host counts against every time, so the first host to boot cannot confirm its own clock.
 func Count(ballots []Ballot, now time.Time) Vote {
-	voted := make(map[string]bool, len(ballots))
+	known, voted := make(map[string]bool, len(ballots)), make(map[string]bool, len(ballots))
 	var times []time.Time
 	for _, b := range ballots {
-		if voted[b.Host] {
+		known[b.Host] = true
+		if b.Abstains || voted[b.Host] {
 			continue
 		}
 		voted[b.Host] = b.Clock.Known()
@@ -77,7 +82,7 @@ func Count(ballots []Ballot, now time.Time) Vote {
 	}
 	switch {
 	case 2*supporters > len(voted):
-		return Vote{Agreed: Reading{median, now}}
+		return Vote{Agreed: Reading{median, now}, Partial: 2*supporters <= len(known)}
 	case len(times) < len(voted):
 		return Vote{}
 	}

@@ -66,6 +66,35 @@ func TestI9TheLeadersHostCannotConfirmItsOwnClock(t *testing.T) {
 	e.expires("orders", beside)
 }
 
+func TestI9WrongClocksDoNotWinWhileAHostIsDown(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 1)
+	e.pause()
+	e.does("topic", "create", "orders", "--partitions", "1", "--retention", "7d")
+	e.confirmed("orders")
+	owner := e.cluster.Agents[0]
+	e.numbered("orders", owner, 0, 10)
+	wrong, err := e.cluster.AddAgent(e.ctx, "wrong")
+	e.must(err)
+	rebooted, err := e.cluster.AddAgent(e.ctx, "rebooted")
+	e.must(err)
+
+	e.setClocks(clockError, owner, wrong)
+	e.finding("no clock has a majority")
+	e.must(rebooted.Kill())
+	e.finding("the clock of node " + owner.Name + " is 720h0m0s ahead of the last agreed time")
+	for _, f := range e.status().GetFindings() {
+		if f.GetCause() == "clock_skew" && f.GetNode() == "" {
+			t.Errorf("status blames the controller: %s", f.GetText())
+		}
+	}
+	e.does("topic", "update", "orders", "--retention", "8d") // makes the owner enforce the retention
+
+	e.setClocks(0, owner, wrong)
+	e.awaitRetentionPass(owner)
+	e.hasNumbered("orders", 10)
+}
+
 func TestI9RecordsFromAClockThatIsBehindDoNotExpireEarly(t *testing.T) {
 	t.Parallel()
 	e := start(t, 1, 2, patient...)

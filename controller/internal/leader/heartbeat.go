@@ -118,7 +118,7 @@ func (s *AgentService) clockVote() *planev1.ClockVote {
 	now := s.now()
 	switch v := s.live.Clocks(s.cfg.Name, now); {
 	case v.Agreed.Known():
-		return &planev1.ClockVote{Agreed: timestamppb.New(v.Agreed.At(now))}
+		return &planev1.ClockVote{Agreed: timestamppb.New(v.Agreed.At(now)), Partial: v.Partial}
 	case v.Tied():
 		return &planev1.ClockVote{
 			Earliest: timestamppb.New(v.Earliest.At(now)), Latest: timestamppb.New(v.Latest.At(now)),

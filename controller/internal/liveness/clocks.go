@@ -27,6 +27,8 @@ type Clocks struct {
 type DaemonClock struct {
 	clocks.Ballot
 	Name, Address string
+	// LastAgreed is known while the agent refuses a partial vote. It is the time that the agent uses instead.
+	LastAgreed clocks.Reading
 }
 
 // Clocks counts the clocks of the leader and the nodes. Dead nodes abstain. For DeadAfter after the leader has begun to
@@ -58,13 +60,12 @@ func (t *Tracker) Clocks(leader cluster.ControllerName, now time.Time) Clocks {
 		if leaderHosts[b.Host] {
 			b.Host = out.Leader.Host
 		}
-		if clock := t.session(n.ID).clock; clock.Known() && n.Status == cluster.NodeAlive {
-			b.Clock = clock
-			out.Nodes = append(out.Nodes, DaemonClock{b, string(n.ID), n.Address})
+		if s := t.session(n.ID); s.clock.Known() && n.Status == cluster.NodeAlive {
+			b.Clock = s.clock
+			out.Nodes = append(out.Nodes, DaemonClock{b, string(n.ID), n.Address, s.lastAgreed})
 		}
-		if b.Clock.Known() || now.Sub(t.listeningSince) < t.cfg.DeadAfter {
-			ballots = append(ballots, b)
-		}
+		b.Abstains = !b.Clock.Known() && now.Sub(t.listeningSince) >= t.cfg.DeadAfter
+		ballots = append(ballots, b)
 	}
 	out.Vote = clocks.Count(ballots, now)
 	t.counted = out
@@ -84,6 +85,10 @@ func clockHost(address string) string {
 
 // trackClock records the node's clock. It must precede record.
 func (s *session) trackClock(h Heartbeat) {
+	s.lastAgreed = clocks.Reading{}
+	if agreed := h.Request.GetLastAgreedTime(); agreed != nil {
+		s.lastAgreed = clocks.Reading{Wall: agreed.AsTime(), Taken: h.Arrived}
+	}
 	switch req := h.Request; {
 	case req.GetTime() != nil:
 		s.clock = clocks.Reading{Wall: req.GetTime().AsTime(), Taken: h.Arrived}

@@ -50,6 +50,9 @@ func TestI9WhichHostsVoteOnTheTime(t *testing.T) {
 			got = "tied"
 		} else if v.Agreed.Known() {
 			got = v.Agreed.At(now).Sub(now).String()
+			if v.Partial {
+				got += ", partial"
+			}
 		}
 		if got != result {
 			t.Errorf("%s: %s, want %s", when, got, result)
@@ -79,5 +82,7 @@ func TestI9WhichHostsVoteOnTheTime(t *testing.T) {
 	report("a", 0)
 	want("after an election", "waiting")
 	now = now.Add(deadAfter)
-	want("no other host has returned", "0s")
+	want("no other host has returned", "0s, partial")
+	report("b", 0)
+	want("two of three hosts agree", "0s")
 }

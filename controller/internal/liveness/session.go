@@ -68,6 +68,7 @@ type session struct {
 	uncoveredSince time.Time // see trackCoverage
 	orders         []order
 	clock          clocks.Reading
+	lastAgreed     clocks.Reading // see DaemonClock.LastAgreed
 }
 
 func newSession(n cluster.Node, now time.Time) *session {

@@ -41,9 +41,13 @@ func hostClocks(c liveness.Clocks) (out []hostClock) {
 
 // checkClocks reports the hosts whose clocks are outvoted, or the sides of a tie.
 func (s status) checkClocks() {
-	switch c := s.Clocks; {
+	switch c, last := s.Clocks, timeBeforeRefusedJump(s.Clocks); {
 	case c.Tied():
 		s.addClockTie(hostClocks(c))
+	case !last.IsZero():
+		for _, h := range hostClocks(c) {
+			s.checkJumpedClock(h, last)
+		}
 	case c.Agreed.Known():
 		for _, h := range hostClocks(c) {
 			s.checkClock(h, c.Agreed.At(c.At))
@@ -51,13 +55,38 @@ func (s status) checkClocks() {
 	}
 }
 
+// timeBeforeRefusedJump returns the time that an agent uses instead of the vote's, or the zero time if no agent refuses
+// the vote.
+func timeBeforeRefusedJump(c liveness.Clocks) time.Time {
+	for _, n := range c.Nodes {
+		if last := n.LastAgreed.At(c.At); c.Partial && n.LastAgreed.Known() && !clocks.Agree(last, c.Agreed.At(c.At)) {
+			return last
+		}
+	}
+	return time.Time{}
+}
+
+// checkJumpedClock judges a clock by the last agreed time, as the agents do. The vote would blame the correct hosts.
+func (s status) checkJumpedClock(h hostClock, last time.Time) {
+	if clocks.Agree(h.time, last) {
+		return
+	}
+	f := s.add(degraded, causeClockSkew, synchronizeClock(h.address), "the clock of %s is %s the last agreed time, "+
+		"and too many hosts are down to agree on another: correct that host's clock; if it is right, start or "+
+		"forget the dead nodes", h.label, describeSkew(h.time.Sub(last)))
+	f.Node = string(h.node)
+}
+
+func describeSkew(skew time.Duration) string {
+	if skew < 0 {
+		return fmt.Sprintf("%s behind", skew.Abs().Round(time.Minute))
+	}
+	return fmt.Sprintf("%s ahead of", skew.Round(time.Minute))
+}
+
 func (s status) checkClock(h hostClock, agreed time.Time) {
 	if clocks.Agree(h.time, agreed) {
 		return
-	}
-	skew, direction := h.time.Sub(agreed), "ahead of"
-	if skew < 0 {
-		direction = "behind"
 	}
 	reference := "the time that most hosts agree with"
 	if clocks.Agree(s.Clocks.Leader.Clock.Wall, agreed) {
@@ -72,8 +101,8 @@ func (s status) checkClock(h hostClock, agreed time.Time) {
 	case r != nil && r.GetTime() == nil && (r.GetClockSkew() == nil || r.GetUnconfirmedRetentions() > 0):
 		effect = ", and its older agent still expires records by that clock"
 	}
-	f := s.add(degraded, causeClockSkew, synchronizeClock(h.address), "the clock of %s is %s %s %s%s: "+
-		"correct that host's clock", h.label, skew.Abs().Round(time.Minute), direction, reference, effect)
+	f := s.add(degraded, causeClockSkew, synchronizeClock(h.address), "the clock of %s is %s %s%s: "+
+		"correct that host's clock", h.label, describeSkew(h.time.Sub(agreed)), reference, effect)
 	f.Node = string(h.node)
 }
 

@@ -16,7 +16,7 @@ func (s status) checkRetention(n cluster.Node, r *planev1.HeartbeatRequest) {
 		return
 	}
 	next, remedy := restartAgent(n), "check that its agent reaches the controllers"
-	if r.GetClockSkew() != nil || s.Clocks.Tied() {
+	if r.GetClockSkew() != nil || r.GetLastAgreedTime() != nil || s.Clocks.Tied() {
 		next, remedy = synchronizeClock(n.Address), "correct the wrong clock"
 	} else if id := s.firstUnclaimed(); id != "" {
 		next = startUnclaimedAgents(s.Cluster)

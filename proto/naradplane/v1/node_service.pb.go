@@ -983,6 +983,8 @@ type HeartbeatRequest struct {
 	ClockSkew *durationpb.Duration `protobuf:"bytes,231,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
 	// The node's wall clock. It supersedes clock_skew, which older controllers read. Absent from older agents.
 	Time *timestamppb.Timestamp `protobuf:"bytes,232,opt,name=time,proto3" json:"time,omitempty"`
+	// The last agreed time, advanced to now. Present only while the node refuses a ClockVote that lacks a full majority.
+	LastAgreedTime *timestamppb.Timestamp `protobuf:"bytes,233,opt,name=last_agreed_time,json=lastAgreedTime,proto3" json:"last_agreed_time,omitempty"`
 	// The copies that the node does not serve. It supersedes orphans and rescued_copies, which older controllers read.
 	Copies *CopyReport `protobuf:"bytes,200,opt,name=copies,proto3" json:"copies,omitempty"`
 	// The program's version. Empty from older agents.
@@ -1352,6 +1354,13 @@ func (x *HeartbeatRequest) GetClockSkew() *durationpb.Duration {
 func (x *HeartbeatRequest) GetTime() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Time
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetLastAgreedTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastAgreedTime
 	}
 	return nil
 }
@@ -2579,8 +2588,10 @@ type ClockVote struct {
 	// The time that most hosts agree with, if there is one.
 	Agreed *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=agreed,proto3" json:"agreed,omitempty"`
 	// Otherwise, the earliest and the latest of the hosts' clocks.
-	Earliest      *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=earliest,proto3" json:"earliest,omitempty"`
-	Latest        *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=latest,proto3" json:"latest,omitempty"`
+	Earliest *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=earliest,proto3" json:"earliest,omitempty"`
+	Latest   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=latest,proto3" json:"latest,omitempty"`
+	// The agreed time has a majority only because dead or silent hosts abstain. Always false from older controllers.
+	Partial       bool `protobuf:"varint,4,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2634,6 +2645,13 @@ func (x *ClockVote) GetLatest() *timestamppb.Timestamp {
 		return x.Latest
 	}
 	return nil
+}
+
+func (x *ClockVote) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
 }
 
 // MoveOrder is an operator's instruction to the destination of a move.
@@ -4485,7 +4503,7 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x128\n" +
-	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\xc8\x14\n" +
+	"\amissing\x18\x03 \x03(\v2\x1e.naradplane.v1.PartitionOffsetR\amissing\"\x8f\x15\n" +
 	"\x10HeartbeatRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x121\n" +
@@ -4539,7 +4557,8 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"generation\x129\n" +
 	"\n" +
 	"clock_skew\x18\xe7\x01 \x01(\v2\x19.google.protobuf.DurationR\tclockSkew\x12/\n" +
-	"\x04time\x18\xe8\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x122\n" +
+	"\x04time\x18\xe8\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12E\n" +
+	"\x10last_agreed_time\x18\xe9\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x0elastAgreedTime\x122\n" +
 	"\x06copies\x18\xc8\x01 \x01(\v2\x19.naradplane.v1.CopyReportR\x06copies\x12\x19\n" +
 	"\aversion\x18\xd2\x01 \x01(\tR\aversion\x12,\n" +
 	"\x11stray_controllers\x18\xd3\x01 \x03(\tR\x10strayControllers\x12 \n" +
@@ -4649,11 +4668,12 @@ const file_naradplane_v1_node_service_proto_rawDesc = "" +
 	"\x04time\x18\xe7\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x128\n" +
 	"\n" +
 	"clock_vote\x18\xe8\x01 \x01(\v2\x18.naradplane.v1.ClockVoteR\tclockVote\x12$\n" +
-	"\rfeature_level\x18\xf0\x01 \x01(\rR\ffeatureLevel\"\xab\x01\n" +
+	"\rfeature_level\x18\xf0\x01 \x01(\rR\ffeatureLevel\"\xc5\x01\n" +
 	"\tClockVote\x122\n" +
 	"\x06agreed\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06agreed\x126\n" +
 	"\bearliest\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bearliest\x122\n" +
-	"\x06latest\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06latest\"\xc5\x01\n" +
+	"\x06latest\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06latest\x12\x18\n" +
+	"\apartial\x18\x04 \x01(\bR\apartial\"\xc5\x01\n" +
 	"\tMoveOrder\x126\n" +
 	"\tpartition\x18\x01 \x01(\v2\x18.naradplane.v1.PartitionR\tpartition\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12\x18\n" +
@@ -4931,88 +4951,89 @@ var file_naradplane_v1_node_service_proto_depIdxs = []int32{
 	62, // 27: naradplane.v1.HeartbeatRequest.rescued_copies:type_name -> naradplane.v1.SetAsideCopy
 	63, // 28: naradplane.v1.HeartbeatRequest.clock_skew:type_name -> google.protobuf.Duration
 	64, // 29: naradplane.v1.HeartbeatRequest.time:type_name -> google.protobuf.Timestamp
-	15, // 30: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
-	65, // 31: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
-	13, // 32: naradplane.v1.HeartbeatRequest.departure:type_name -> naradplane.v1.DepartureReport
-	12, // 33: naradplane.v1.HeartbeatRequest.replaced_files:type_name -> naradplane.v1.ReplacedFiles
-	57, // 34: naradplane.v1.ReplacedFiles.partition:type_name -> naradplane.v1.Partition
-	64, // 35: naradplane.v1.ReplacedFiles.noticed_at:type_name -> google.protobuf.Timestamp
-	14, // 36: naradplane.v1.DepartureReport.needs:type_name -> naradplane.v1.DepartureNeed
-	57, // 37: naradplane.v1.DepartureNeed.partition:type_name -> naradplane.v1.Partition
-	53, // 38: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
-	62, // 39: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
-	22, // 40: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
-	57, // 41: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
-	57, // 42: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
-	19, // 43: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
-	57, // 44: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
-	62, // 45: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
-	22, // 46: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
-	54, // 47: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
-	22, // 48: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
-	57, // 49: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
-	63, // 50: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
-	57, // 51: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
-	63, // 52: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
-	28, // 53: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
-	64, // 54: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
-	27, // 55: naradplane.v1.HeartbeatResponse.clock_vote:type_name -> naradplane.v1.ClockVote
-	64, // 56: naradplane.v1.ClockVote.agreed:type_name -> google.protobuf.Timestamp
-	64, // 57: naradplane.v1.ClockVote.earliest:type_name -> google.protobuf.Timestamp
-	64, // 58: naradplane.v1.ClockVote.latest:type_name -> google.protobuf.Timestamp
-	57, // 59: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
-	33, // 60: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	34, // 61: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
-	35, // 62: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
-	33, // 63: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
-	34, // 64: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
-	35, // 65: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
-	66, // 66: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
-	66, // 67: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
-	67, // 68: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
-	0,  // 69: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
-	68, // 70: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
-	55, // 71: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
-	38, // 72: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
-	1,  // 73: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
-	64, // 74: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
-	69, // 75: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
-	42, // 76: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
-	70, // 77: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
-	68, // 78: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
-	67, // 79: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
-	68, // 80: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	68, // 81: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
-	70, // 82: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
-	2,  // 83: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
-	11, // 84: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
-	7,  // 85: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
-	29, // 86: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
-	31, // 87: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
-	36, // 88: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
-	39, // 89: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
-	41, // 90: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
-	44, // 91: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
-	46, // 92: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
-	48, // 93: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
-	50, // 94: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
-	4,  // 95: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
-	26, // 96: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
-	8,  // 97: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
-	30, // 98: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
-	32, // 99: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
-	37, // 100: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
-	40, // 101: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
-	43, // 102: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
-	45, // 103: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
-	47, // 104: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
-	49, // 105: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
-	51, // 106: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
-	95, // [95:107] is the sub-list for method output_type
-	83, // [83:95] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	64, // 30: naradplane.v1.HeartbeatRequest.last_agreed_time:type_name -> google.protobuf.Timestamp
+	15, // 31: naradplane.v1.HeartbeatRequest.copies:type_name -> naradplane.v1.CopyReport
+	65, // 32: naradplane.v1.HeartbeatRequest.kept_addresses:type_name -> naradplane.v1.KeptAddress
+	13, // 33: naradplane.v1.HeartbeatRequest.departure:type_name -> naradplane.v1.DepartureReport
+	12, // 34: naradplane.v1.HeartbeatRequest.replaced_files:type_name -> naradplane.v1.ReplacedFiles
+	57, // 35: naradplane.v1.ReplacedFiles.partition:type_name -> naradplane.v1.Partition
+	64, // 36: naradplane.v1.ReplacedFiles.noticed_at:type_name -> google.protobuf.Timestamp
+	14, // 37: naradplane.v1.DepartureReport.needs:type_name -> naradplane.v1.DepartureNeed
+	57, // 38: naradplane.v1.DepartureNeed.partition:type_name -> naradplane.v1.Partition
+	53, // 39: naradplane.v1.CopyReport.counts:type_name -> naradplane.v1.CopyReport.CountsEntry
+	62, // 40: naradplane.v1.CopyReport.named:type_name -> naradplane.v1.SetAsideCopy
+	22, // 41: naradplane.v1.CopyReport.failed_deletions:type_name -> naradplane.v1.HealthProblem
+	57, // 42: naradplane.v1.QueuedRecords.partition:type_name -> naradplane.v1.Partition
+	57, // 43: naradplane.v1.CopyDeletion.partition:type_name -> naradplane.v1.Partition
+	19, // 44: naradplane.v1.AuditReport.problems:type_name -> naradplane.v1.AuditProblem
+	57, // 45: naradplane.v1.AuditProblem.partition:type_name -> naradplane.v1.Partition
+	62, // 46: naradplane.v1.OrphanedData.copy:type_name -> naradplane.v1.SetAsideCopy
+	22, // 47: naradplane.v1.HealthReport.problems:type_name -> naradplane.v1.HealthProblem
+	54, // 48: naradplane.v1.HealthReport.unhealthy:type_name -> naradplane.v1.HealthReport.UnhealthyEntry
+	22, // 49: naradplane.v1.HealthReport.warnings:type_name -> naradplane.v1.HealthProblem
+	57, // 50: naradplane.v1.HealthProblem.partition:type_name -> naradplane.v1.Partition
+	63, // 51: naradplane.v1.HealthProblem.duration:type_name -> google.protobuf.Duration
+	57, // 52: naradplane.v1.PartitionProblem.partition:type_name -> naradplane.v1.Partition
+	63, // 53: naradplane.v1.HeartbeatResponse.lease_ttl:type_name -> google.protobuf.Duration
+	28, // 54: naradplane.v1.HeartbeatResponse.orders:type_name -> naradplane.v1.MoveOrder
+	64, // 55: naradplane.v1.HeartbeatResponse.time:type_name -> google.protobuf.Timestamp
+	27, // 56: naradplane.v1.HeartbeatResponse.clock_vote:type_name -> naradplane.v1.ClockVote
+	64, // 57: naradplane.v1.ClockVote.agreed:type_name -> google.protobuf.Timestamp
+	64, // 58: naradplane.v1.ClockVote.earliest:type_name -> google.protobuf.Timestamp
+	64, // 59: naradplane.v1.ClockVote.latest:type_name -> google.protobuf.Timestamp
+	57, // 60: naradplane.v1.MoveOrder.partition:type_name -> naradplane.v1.Partition
+	33, // 61: naradplane.v1.WatchNodeResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	34, // 62: naradplane.v1.WatchNodeResponse.delta:type_name -> naradplane.v1.Delta
+	35, // 63: naradplane.v1.WatchNodeResponse.progress:type_name -> naradplane.v1.Progress
+	33, // 64: naradplane.v1.WatchRoutesResponse.snapshot:type_name -> naradplane.v1.Snapshot
+	34, // 65: naradplane.v1.WatchRoutesResponse.delta:type_name -> naradplane.v1.Delta
+	35, // 66: naradplane.v1.WatchRoutesResponse.progress:type_name -> naradplane.v1.Progress
+	66, // 67: naradplane.v1.Snapshot.changes:type_name -> naradplane.v1.Change
+	66, // 68: naradplane.v1.Delta.changes:type_name -> naradplane.v1.Change
+	67, // 69: naradplane.v1.GetAssignmentResponse.assignment:type_name -> naradplane.v1.Assignment
+	0,  // 70: naradplane.v1.GetAssignmentResponse.move_state:type_name -> naradplane.v1.MoveState
+	68, // 71: naradplane.v1.GetAssignmentResponse.outcome:type_name -> naradplane.v1.Outcome
+	55, // 72: naradplane.v1.GetAssignmentResponse.owner:type_name -> naradplane.v1.Node
+	38, // 73: naradplane.v1.GetAssignmentResponse.absence:type_name -> naradplane.v1.TopicAbsence
+	1,  // 74: naradplane.v1.TopicAbsence.fate:type_name -> naradplane.v1.TopicFate
+	64, // 75: naradplane.v1.TopicAbsence.created_at:type_name -> google.protobuf.Timestamp
+	69, // 76: naradplane.v1.GrantHandoffRequest.home_path:type_name -> naradplane.v1.HomePath
+	42, // 77: naradplane.v1.RevokeHandoffRequest.open_failure:type_name -> naradplane.v1.OpenFailure
+	70, // 78: naradplane.v1.OpenFailure.stats:type_name -> naradplane.v1.MoveStats
+	68, // 79: naradplane.v1.RevokeHandoffResponse.outcome:type_name -> naradplane.v1.Outcome
+	67, // 80: naradplane.v1.RevokeHandoffResponse.assignment:type_name -> naradplane.v1.Assignment
+	68, // 81: naradplane.v1.CompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	68, // 82: naradplane.v1.ForceCompleteMoveResponse.outcome:type_name -> naradplane.v1.Outcome
+	70, // 83: naradplane.v1.ReportOpenedRequest.stats:type_name -> naradplane.v1.MoveStats
+	2,  // 84: naradplane.v1.NodeService.RegisterNode:input_type -> naradplane.v1.RegisterNodeRequest
+	11, // 85: naradplane.v1.NodeService.Heartbeat:input_type -> naradplane.v1.HeartbeatRequest
+	7,  // 86: naradplane.v1.NodeService.ClaimPartitions:input_type -> naradplane.v1.ClaimPartitionsRequest
+	29, // 87: naradplane.v1.NodeService.WatchNode:input_type -> naradplane.v1.WatchNodeRequest
+	31, // 88: naradplane.v1.NodeService.WatchRoutes:input_type -> naradplane.v1.WatchRoutesRequest
+	36, // 89: naradplane.v1.NodeService.GetAssignment:input_type -> naradplane.v1.GetAssignmentRequest
+	39, // 90: naradplane.v1.NodeService.GrantHandoff:input_type -> naradplane.v1.GrantHandoffRequest
+	41, // 91: naradplane.v1.NodeService.RevokeHandoff:input_type -> naradplane.v1.RevokeHandoffRequest
+	44, // 92: naradplane.v1.NodeService.CompleteMove:input_type -> naradplane.v1.CompleteMoveRequest
+	46, // 93: naradplane.v1.NodeService.ForceCompleteMove:input_type -> naradplane.v1.ForceCompleteMoveRequest
+	48, // 94: naradplane.v1.NodeService.ReportOpened:input_type -> naradplane.v1.ReportOpenedRequest
+	50, // 95: naradplane.v1.NodeService.ReportReclaimed:input_type -> naradplane.v1.ReportReclaimedRequest
+	4,  // 96: naradplane.v1.NodeService.RegisterNode:output_type -> naradplane.v1.RegisterNodeResponse
+	26, // 97: naradplane.v1.NodeService.Heartbeat:output_type -> naradplane.v1.HeartbeatResponse
+	8,  // 98: naradplane.v1.NodeService.ClaimPartitions:output_type -> naradplane.v1.ClaimPartitionsResponse
+	30, // 99: naradplane.v1.NodeService.WatchNode:output_type -> naradplane.v1.WatchNodeResponse
+	32, // 100: naradplane.v1.NodeService.WatchRoutes:output_type -> naradplane.v1.WatchRoutesResponse
+	37, // 101: naradplane.v1.NodeService.GetAssignment:output_type -> naradplane.v1.GetAssignmentResponse
+	40, // 102: naradplane.v1.NodeService.GrantHandoff:output_type -> naradplane.v1.GrantHandoffResponse
+	43, // 103: naradplane.v1.NodeService.RevokeHandoff:output_type -> naradplane.v1.RevokeHandoffResponse
+	45, // 104: naradplane.v1.NodeService.CompleteMove:output_type -> naradplane.v1.CompleteMoveResponse
+	47, // 105: naradplane.v1.NodeService.ForceCompleteMove:output_type -> naradplane.v1.ForceCompleteMoveResponse
+	49, // 106: naradplane.v1.NodeService.ReportOpened:output_type -> naradplane.v1.ReportOpenedResponse
+	51, // 107: naradplane.v1.NodeService.ReportReclaimed:output_type -> naradplane.v1.ReportReclaimedResponse
+	96, // [96:108] is the sub-list for method output_type
+	84, // [84:96] is the sub-list for method input_type
+	84, // [84:84] is the sub-list for extension type_name
+	84, // [84:84] is the sub-list for extension extendee
+	0,  // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_naradplane_v1_node_service_proto_init() }
