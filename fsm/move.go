@@ -214,6 +214,20 @@ func (st *state) cancelMove(c *storagev1.CancelMove, a cluster.Assignment) Resul
 	return Result{Value: uint64(a.MoveID), Assignment: &after, Outcome: &o}
 }
 
+// GrantRefusal returns why the target of a's move is no longer eligible for the partition, or nil. copiesFiles means
+// that the move is known not to be warm.
+//
+// The leader checks this before it proposes a grant. Apply cannot, because replicas of older releases would disagree.
+func (r Reader) GrantRefusal(a cluster.Assignment, copiesFiles bool) *cluster.Error {
+	// The retry of a committed grant must get the same answer, and a stranded service is down until its move completes.
+	if !a.Moving() || a.Granted || a.Failure.Stranded {
+		return nil
+	}
+	t, owner, target := r.st.topics[a.Partition.Topic], r.st.nodes[a.Owner], r.st.nodes[a.Target]
+	return cmp.Or(cluster.CheckMoveVersions(a, t.Store, owner, target, copiesFiles),
+		r.st.checkEligible(a.Target, t, ""))
+}
+
 func (st *state) grantHandoff(c *storagev1.GrantHandoff, a cluster.Assignment) Result {
 	p, move := a.Partition, cluster.MoveID(c.GetMoveId())
 	if !a.Moving() || a.MoveID != move {

@@ -3,7 +3,6 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize/english"
@@ -285,18 +284,12 @@ func (st *state) checkNodeStore(id cluster.NodeID, store string, from cluster.No
 	if store == "" {
 		return nil
 	}
-	has, ok := st.nodes[id].Keeps(store)
-	if !ok {
+	if _, ok := st.nodes[id].Keeps(store); !ok {
 		return cluster.Blocked(string(id)+" does not have the store "+store,
 			"node %s does not have the store %s: it is missing in its agent's configuration, "+
 				"or its driver does not answer", id, store)
 	}
-	if old, ok := st.nodes[from].Keeps(store); from != "" && ok && old.Fits != has.Fits {
-		return cluster.Blocked(string(id)+" has "+describeFits(has),
-			"data of store %s can't move from node %s, which has %s, to node %s, which has %s",
-			store, from, describeFits(old), id, describeFits(has))
-	}
-	return nil
+	return cluster.CheckVersions(store, st.nodes[from], st.nodes[id])
 }
 
 // fitsWarm reports whether an operator's warm move may take a partition to target, whose agent then checks the data.
@@ -317,11 +310,4 @@ func (st *state) checkStillFitsWarm(a cluster.Assignment) *cluster.Error {
 		return nil
 	}
 	return st.checkNodeStore(a.Target, store, a.Owner)
-}
-
-func describeFits(s cluster.NodeStore) string {
-	if s.Fits == "" {
-		return "no version"
-	}
-	return strings.TrimSpace(s.Fits)
 }

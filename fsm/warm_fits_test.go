@@ -8,6 +8,22 @@ import (
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
+func TestAStrandedServiceIsGrantedAtAnyVersion(t *testing.T) {
+	s := withDatabase(t)
+	for node, fits := range map[string]string{"a": "15", "b": "14"} {
+		stores := StoreRecords([]cluster.NodeStore{{Name: "redis", Fits: fits}})
+		s.takes(&storagev1.SetNodeStores{NodeId: node, Incarnation: 1, Stores: stores})
+	}
+	_, a := s.partition("db/0")
+	a.Target, a.MoveID = "b", 1
+	for _, a.Failure.Stranded = range []bool{false, true} {
+		err := Get(s.m, func(r Reader) *cluster.Error { return r.GrantRefusal(a, true) })
+		if (err == nil) != a.Failure.Stranded {
+			t.Errorf("stranded %t: %v", a.Failure.Stranded, err)
+		}
+	}
+}
+
 func TestOnlyAnOperatorsMoveCrossesLibraryVersions(t *testing.T) {
 	s := withDatabase(t)
 	s.takes(&storagev1.RaiseLevel{Level: 6})

@@ -253,7 +253,8 @@ func WhyStuck(c *snapshot.Cluster, a cluster.Assignment) Reason {
 	destination := c.Live.Sessions[a.Target]
 	progress, _ := destination.Progress(a)
 	switch _, stalled := destination.Stall(a); {
-	case AwaitsDestination(c, a), destination.Stuck(a) && progress.Phase == cluster.PhaseBlocked:
+	case AwaitsDestination(c, a), VersionConflict(c, a) != nil,
+		destination.Stuck(a) && progress.Phase == cluster.PhaseBlocked:
 		return MoveBlocked
 	case destination.Failing(a):
 		return MoveRetrying
@@ -263,6 +264,18 @@ func WhyStuck(c *snapshot.Cluster, a cluster.Assignment) Reason {
 		return MoveStalled
 	}
 	return ""
+}
+
+// VersionConflict returns the refusal that a move's grant gets because its nodes report different versions of the
+// store, or nil. An outage of either node takes precedence.
+func VersionConflict(c *snapshot.Cluster, a cluster.Assignment) *cluster.Error {
+	store := c.Topics[a.Partition.Topic].Store
+	if store == "" || !a.Moving() || a.Granted || isDown(c, a.Owner) || isDown(c, a.Target) {
+		return nil
+	}
+	owner, _ := c.Node(a.Owner)
+	target, _ := c.Node(a.Target)
+	return cluster.CheckMoveVersions(a, store, owner, target, c.Live.Sessions[a.Target].CopiesFiles(a))
 }
 
 // AwaitsDestination reports whether a prepared move waits for its destination to come back, and for nothing else.
@@ -290,7 +303,7 @@ func failedMoves(c *snapshot.Cluster) (out []Blocker) {
 func ReadyMoves(c *snapshot.Cluster) (out []Blocker) {
 	for i := range c.Assignments {
 		a := &c.Assignments[i]
-		if !c.Live.Sessions[a.Target].Ready(*a) || c.Live.Silent(a.Target) {
+		if !c.Live.Sessions[a.Target].Ready(*a) || c.Live.Silent(a.Target) || VersionConflict(c, *a) != nil {
 			continue
 		}
 		if owner, _ := c.Node(a.Owner); owner.Status == cluster.NodeAlive {

@@ -17,7 +17,7 @@ import (
 )
 
 // HandoffService serves the steps of the move protocol that a source and a destination request. The state machine
-// decides each step; this service only validates and proposes.
+// decides each step; this service only validates and proposes, except that it can refuse a grant.
 type HandoffService struct {
 	*core
 	refillEnd *atomic.Pointer[chan struct{}] // see Controller.refillEnd
@@ -35,6 +35,9 @@ func (s *HandoffService) GrantHandoff(
 	if err != nil {
 		return nil, err
 	}
+	if err := s.grantRefusal(ref, cluster.MoveID(req.GetMoveId())); err != nil {
+		return nil, err
+	}
 	r, err := s.commit(ctx, "", &storagev1.GrantHandoff{
 		Partition: ref, MoveId: req.GetMoveId(), NodeId: req.GetNodeId(), Incarnation: req.GetIncarnation(),
 		NonceHash: req.GetNonceHash(), HomePath: home,
@@ -44,6 +47,19 @@ func (s *HandoffService) GrantHandoff(
 		res.Epoch = uint64(r.Assignment.Epoch)
 	}
 	return res, err
+}
+
+// grantRefusal repeats the check that admitted a move, because a host's service may have been upgraded or rolled back
+// during the copy. The local state suffices: a refusal changes nothing, and the destination tries again.
+func (s *HandoffService) grantRefusal(ref *storagev1.PartitionRef, move cluster.MoveID) *cluster.Error {
+	p := cluster.PartitionID{Topic: cluster.TopicID(ref.GetTopicId()), Index: ref.GetIndex()}
+	var a cluster.Assignment
+	s.machine.Read(func(r fsm.Reader) { a, _ = r.Assignment(p) })
+	if !a.Moving() || a.MoveID != move {
+		return nil // the state machine's refusal includes the move's outcome
+	}
+	copiesFiles := s.live.Session(a.Target).CopiesFiles(a)
+	return fsm.Get(s.machine, func(r fsm.Reader) *cluster.Error { return r.GrantRefusal(a, copiesFiles) })
 }
 
 // RevokeHandoff ends a handoff, or returns the outcome if the move has already ended. With OpenFailure, it reports that

@@ -139,6 +139,12 @@ func (s Session) Stuck(a cluster.Assignment) bool {
 	return a.Moving() && s.stuck[a.Partition] == a.MoveID
 }
 
+// CopiesFiles reports whether the node, as the destination of a's move, has copied data by a method that is not warm.
+func (s Session) CopiesFiles(a cluster.Assignment) bool {
+	p, _ := s.Progress(a)
+	return !p.Warm && (p.Done > 0 || p.Passes > 0)
+}
+
 // CopyRate returns Rate, or zero if the node has not copied recently.
 func (s Session) CopyRate(now time.Time) float64 {
 	if s.RateAt.IsZero() || now.Sub(s.RateAt) > rateAge {

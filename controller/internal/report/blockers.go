@@ -148,6 +148,10 @@ func moveText(c *snapshot.Cluster, b drain.Blocker) (cause, then string) {
 		return fmt.Sprintf("its move to %s waits for that node, which is down; the move catches up when the node is "+
 			"back, and still waits for its cutover", a.Target), ""
 	}
+	if err := drain.VersionConflict(c, a); err != nil {
+		return fmt.Sprintf("its move to %s is blocked: %s", a.Target, err.Message),
+			"; the move continues once both hosts have the same version"
+	}
 	if waitsForFault(c, b) {
 		cause, then = faultyMoveText(c, b)
 		return fmt.Sprintf("its move to %s %s", a.Target, cause), then

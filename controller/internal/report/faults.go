@@ -118,7 +118,7 @@ func waitsForFault(c *snapshot.Cluster, b drain.Blocker) bool {
 	a := *b.Move
 	owner, _ := c.Node(a.Owner)
 	if serviceSourceIsDown(c, a) || relocationOf(c, a) != nil || reportedMoveRemedy(c, a).Action != "" ||
-		OtherDirectory(c.Live.Sessions[a.Owner], a.Partition) != nil {
+		OtherDirectory(c.Live.Sessions[a.Owner], a.Partition) != nil || drain.VersionConflict(c, a) != nil {
 		return false
 	}
 	return b.Fault.Kind != drain.SendsNothing || cmp.Or(repairRemedy(c, a, owner), takeOverRemedy(c, a)) == cmdline.None

@@ -204,6 +204,8 @@ func explainMore(
 		switch p, reported := c.Live.Progress(a); {
 		case drain.AwaitsDestination(c, a):
 			add("the move waits for its destination %s, which is down", a.Target)
+		case drain.VersionConflict(c, a) != nil:
+			add("the move is blocked: %s", drain.VersionConflict(c, a).Message)
 		case !reported:
 			add("its destination %s has not reported the move yet", a.Target)
 		case p.LastError != "" && p.Phase == cluster.PhaseBlocked:

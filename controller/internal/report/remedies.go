@@ -161,6 +161,8 @@ func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 	case OtherDirectory(c.Live.Sessions[a.Owner], a.Partition) != nil:
 		_, next := otherDirectoryRemedy(a.Owner, name)
 		return next
+	case drain.VersionConflict(c, a) != nil:
+		return cancelCommand(name)
 	case relocationOf(c, a) != nil:
 		_, next := relocationRemedy(c, owner, relocationOf(c, a))
 		return next
