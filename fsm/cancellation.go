@@ -17,8 +17,10 @@ func (st *state) cancelDrainMoves(n cluster.Node) {
 	}
 	for _, topic := range slices.Sorted(maps.Keys(st.assignments)) {
 		for _, a := range st.assignments[topic] {
+			// A decommission inherits the moves of the evacuation that it replaces.
+			inherited := st.has(feature.DecommissionInMaintenance) && a.Reason == cluster.DrainReason(n.ID)
 			// The move of a stranded service is not cancelled, because the service is down until that move completes.
-			if a.Owner == n.ID && a.Moving() && cluster.Revision(a.MoveID) > n.DrainRevision &&
+			if a.Owner == n.ID && a.Moving() && (cluster.Revision(a.MoveID) > n.DrainRevision || inherited) &&
 				a.Origin() != cluster.ByOperator && a.Target != a.Home && !a.Failure.Stranded {
 				st.putAssignment(st.withoutMove(a))
 			}

@@ -89,6 +89,7 @@ func nodeRecord(n cluster.Node) *storagev1.NodeRecord {
 		DeadHwmsUnknown: n.DeadHWMsUnknown,
 		Labels:          string(n.Labels), AgentLabels: string(n.AgentLabels), DrainOverridesPins: n.DrainOverridesPins,
 		Evacuating: n.Evacuating, EvacuationForced: n.EvacuationForced, Rejoined: n.Rejoined,
+		DrainOverridesMaintenance: n.DrainOverridesMaintenance,
 	}
 	r.Stores = StoreRecords(n.Stores)
 	for _, h := range n.DeadHWMs {
@@ -111,6 +112,7 @@ func node(r *storagev1.NodeRecord) cluster.Node {
 		DeadHWMsUnknown: r.GetDeadHwmsUnknown(), DrainOverridesPins: r.GetDrainOverridesPins(),
 		Labels: cluster.Labels(r.GetLabels()), AgentLabels: cluster.Labels(r.GetAgentLabels()),
 		Evacuating: r.GetEvacuating(), EvacuationForced: r.GetEvacuationForced(), Rejoined: r.GetRejoined(),
+		DrainOverridesMaintenance: r.GetDrainOverridesMaintenance(),
 	}
 	n.DeadHWMs = offsets(r.GetDeadHwms())
 	n.Stores = stores(r.GetStores())

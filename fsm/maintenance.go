@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
@@ -17,6 +18,19 @@ import (
 func inMaintenance(n cluster.Node) *cluster.Error {
 	return cluster.Blocked("node "+string(n.ID)+" is in maintenance",
 		"node %s is in maintenance, and cannot be decommissioned (override: cluster maintenance stop %s)", n.ID, n.ID)
+}
+
+// maintenanceForbidsDrain reports whether the level is too low to decommission n during its maintenance.
+func (st *state) maintenanceForbidsDrain(n cluster.Node) bool {
+	return n.Maintenance && !n.Decommissioning() && !st.has(feature.DecommissionInMaintenance)
+}
+
+// awaitsUpgrade is inMaintenance with advice that does not move partitions back to the node.
+func awaitsUpgrade(n cluster.Node) *cluster.Error {
+	return cluster.Blocked("node "+string(n.ID)+" is in maintenance, and the upgrade is not finished",
+		"node %s is in maintenance, and cannot be decommissioned before the upgrade is finished: run %q, or end the "+
+			"maintenance with %q", n.ID, cmdline.Upgrade.With("--finish"),
+		cmdline.MaintenanceStop.With(n.ID, "--no-return"))
 }
 
 func (st *state) setMaintenance(c *storagev1.SetMaintenance) Result {
@@ -78,8 +92,8 @@ func (r Reader) EvacuationRefusal(n cluster.Node) *cluster.Error { return r.st.c
 // Away returns the number of partitions that have a node as their home.
 func (r Reader) Away(id cluster.NodeID) int { return r.st.away[id] }
 
-// endMaintenance ends a node's maintenance and any evacuation. With NoReturn, the evacuated partitions do not move
-// back, even if the maintenance had already ended.
+// endMaintenance ends a node's maintenance and any evacuation, but not a decommission. With NoReturn, the evacuated
+// partitions do not move back, even if the maintenance had already ended.
 func (st *state) endMaintenance(n cluster.Node, c *storagev1.SetMaintenance) {
 	if n.Evacuating {
 		st.cancelDepartures(n.ID)
@@ -97,7 +111,7 @@ func (st *state) endMaintenance(n cluster.Node, c *storagev1.SetMaintenance) {
 	case away > 0:
 		result = "returning " + partitions(away)
 	}
-	n.Maintenance, n.MaintenanceReason = false, ""
+	n.Maintenance, n.MaintenanceReason, n.DrainOverridesMaintenance = false, "", false
 	st.event(cluster.EventMaintenanceEnded, string(n.ID), c.GetReason(), result, n.ID)
 	st.putNode(n)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/feature"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 )
 
@@ -169,10 +170,10 @@ func (st *state) setDraining(c *storagev1.SetDraining) Result {
 		if !ok {
 			return refused(cluster.NoNode(id))
 		}
-		if c.GetDraining() && n.Maintenance && !n.Decommissioning() {
+		if c.GetDraining() && st.maintenanceForbidsDrain(n) {
 			return refused(inMaintenance(n))
 		}
-		if n.Evacuating {
+		if !c.GetDraining() && n.Evacuating {
 			return refused(cluster.Blocked("node "+s+" is evacuated",
 				`node %s is evacuated, not decommissioned: end that with "cluster maintenance stop %[1]s"`, id))
 		}
@@ -183,31 +184,52 @@ func (st *state) setDraining(c *storagev1.SetDraining) Result {
 			return refused(err)
 		}
 	}
-	for _, known := range st.order {
-		n := *known
-		overridePins := c.GetDraining() && (c.GetOverridePins() || n.DrainOverridesPins)
-		if !drain[n.ID] || n.Draining == c.GetDraining() && n.DrainOverridesPins == overridePins {
-			continue
-		}
-		kind, result := cluster.EventDrainBegun, "it owns "+partitions(st.owned[n.ID])
+	for _, n := range st.order {
 		switch {
-		case !c.GetDraining():
-			st.cancelDrainMoves(n)
-			kind, n.DrainReason, n.DrainRevision, n.Rejoined = cluster.EventDrainCancelled, "", 0, false
-		case !n.Draining:
-			n.DrainReason, n.DrainRevision = c.GetReason(), st.next
-		}
-		if overridePins {
-			result += "; pins are overridden"
-		}
-		n.Draining, n.DrainOverridesPins = c.GetDraining(), overridePins
-		st.putNode(n)
-		st.event(kind, string(n.ID), c.GetReason(), result, n.ID)
-		if n.Draining {
-			st.abandonReturns(n.ID)
+		case !drain[n.ID]:
+		case c.GetDraining():
+			st.beginDecommission(*n, c)
+		case n.Draining:
+			st.cancelDecommission(*n, c)
 		}
 	}
 	return Result{}
+}
+
+// beginDecommission starts a node's decommission, which replaces its evacuation. A running decommission can only gain
+// overrides. The maintenance stays, because its end would start the services that an operator has stopped.
+func (st *state) beginDecommission(old cluster.Node, c *storagev1.SetDraining) {
+	n := old
+	if !old.Decommissioning() {
+		n.Draining, n.DrainReason, n.DrainRevision = true, c.GetReason(), st.next
+		// An evacuation's overrides were given for partitions that would return.
+		n.Evacuating, n.EvacuationForced, n.DrainOverridesPins = false, false, false
+	}
+	n.DrainOverridesPins = n.DrainOverridesPins || c.GetOverridePins()
+	n.DrainOverridesMaintenance = n.Maintenance && st.has(feature.DecommissionInMaintenance)
+	if old.Decommissioning() && n.DrainOverridesPins == old.DrainOverridesPins &&
+		n.DrainOverridesMaintenance == old.DrainOverridesMaintenance {
+		return
+	}
+	result := "it owns " + partitions(st.owned[n.ID])
+	if n.DrainOverridesPins {
+		result += "; pins are overridden"
+	}
+	if n.DrainOverridesMaintenance {
+		result += "; it stays in maintenance"
+	}
+	st.putNode(n)
+	st.event(cluster.EventDrainBegun, string(n.ID), c.GetReason(), result, n.ID)
+	st.abandonReturns(n.ID)
+}
+
+func (st *state) cancelDecommission(n cluster.Node, c *storagev1.SetDraining) {
+	result := "it owns " + partitions(st.owned[n.ID])
+	st.cancelDrainMoves(n)
+	n.Draining, n.DrainReason, n.DrainRevision, n.Rejoined = false, "", 0, false
+	n.DrainOverridesPins, n.DrainOverridesMaintenance = false, false
+	st.putNode(n)
+	st.event(cluster.EventDrainCancelled, string(n.ID), c.GetReason(), result, n.ID)
 }
 
 // DrainRefusals returns the reasons why the state machine would refuse to drain the nodes.
@@ -220,8 +242,8 @@ func (r Reader) DrainRefusals(ids []cluster.NodeID) (out []*cluster.Error) {
 		out = append(out, err)
 	}
 	for _, n := range r.st.order {
-		if drain[n.ID] && n.Maintenance && !n.Decommissioning() {
-			out = append(out, inMaintenance(*n))
+		if drain[n.ID] && r.st.maintenanceForbidsDrain(*n) {
+			out = append(out, awaitsUpgrade(*n))
 		}
 	}
 	return out

@@ -102,14 +102,15 @@ func hashOf(s string) []byte {
 
 // run parses "verb key=value …" and applies it. Every verb accepts at=seconds (the proposer's clock) and req=id.
 //
-//	register id store inc | dead id inc [hwm=index:offset] | drain id [off] | remove id inc
+//	register id store inc | dead id inc [hwm=index:offset] | drain id [off] [pins] | remove id inc
+//	level to | maintenance id [off] [evacuate] [pins] [stay]
 //	create name owners=a,b | delete topic
 //	topic name manual=0|1 | target p=topic/index to [epoch] [manual=0|1] [reason] | cutover p [move]
 //	cancel p [move] | grant p node inc nonce [move]
 //	revoke p handoff [move] | flip p handoff nonce [move] | force p inc leo hwm [loss] [move]
 //	opened p node epoch [move] | reclaimed p move node | settings max_in_flight_moves handoff_ttl
 //
-// by=agent, by=leader or by=NAME sets the actor. The default is none.
+// by=agent, by=leader or by=NAME sets the actor. The default is none. A "+" in a reason stands for a space.
 func (s *script) run(line string) string {
 	fields := strings.Fields(line)
 	arg := map[string]string{}
@@ -157,12 +158,17 @@ func (s *script) run(line string) string {
 		}
 		what = dead
 	case "drain":
+		_, pins := arg["pins"]
 		what = &storagev1.SetDraining{
-			NodeIds: strings.Split(arg["id"], ","), Draining: !off, Reason: "test"}
+			NodeIds: strings.Split(arg["id"], ","), Draining: !off, Reason: "test", OverridePins: pins}
+	case "level":
+		what = &storagev1.RaiseLevel{Level: uint32(num("to"))}
 	case "maintenance":
 		_, evacuate := arg["evacuate"]
 		_, stay := arg["stay"]
-		what = &storagev1.SetMaintenance{NodeId: arg["id"], Maintenance: !off, Evacuate: evacuate, NoReturn: stay}
+		_, pins := arg["pins"]
+		what = &storagev1.SetMaintenance{
+			NodeId: arg["id"], Maintenance: !off, Evacuate: evacuate, NoReturn: stay, OverridePins: pins}
 	case "pin":
 		what = &storagev1.SetPinned{Partition: p, Pinned: !off}
 	case "remove":
@@ -179,7 +185,7 @@ func (s *script) run(line string) string {
 		}
 		what = &storagev1.SetTarget{Partition: p, ExpectOwner: string(a.Owner),
 			ExpectTarget: string(a.Target), ExpectEpoch: epoch, Target: arg["to"],
-			Reason: cmp.Or(arg["reason"], "test"), ManualCutover: manual}
+			Reason: cmp.Or(strings.ReplaceAll(arg["reason"], "+", " "), "test"), ManualCutover: manual}
 	case "topic":
 		what = &storagev1.UpdateTopic{TopicId: s.topic(arg["name"]), ManualCutover: manual}
 	case "cutover":

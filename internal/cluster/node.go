@@ -53,7 +53,7 @@ type Node struct {
 	// Unclaimed means that the node has not reported its copies since the controllers were restored from a backup.
 	Unclaimed bool
 	// Maintenance prevents new moves to the node and forced promotions of the node's partitions. Moves off the node are
-	// prevented too, unless Evacuating is set. Only an operator changes this flag.
+	// prevented too, unless Evacuating or DrainOverridesMaintenance is set. Only an operator changes this flag.
 	Maintenance       bool
 	MaintenanceReason string
 	// JoinedAt is when the node first registered.
@@ -71,6 +71,9 @@ type Node struct {
 	Labels, AgentLabels Labels
 	// DrainOverridesPins lets the current drain move pinned partitions.
 	DrainOverridesPins bool
+	// DrainOverridesMaintenance means that the decommission was requested during the node's maintenance, and therefore
+	// proceeds. A maintenance that begins during a decommission pauses it instead.
+	DrainOverridesMaintenance bool
 	// Evacuating means that the node's drain is part of its maintenance: the node stays a member, and its partitions
 	// return afterwards. Draining and Maintenance are both set.
 	Evacuating bool
@@ -98,7 +101,9 @@ func (s Statement) Holds(n Node, lastMove Revision) bool {
 func (n Node) Decommissioning() bool { return n.Draining && !n.Evacuating }
 
 // KeepsPartitions reports whether maintenance prevents moves off the node.
-func (n Node) KeepsPartitions() bool { return n.Maintenance && !n.Evacuating }
+func (n Node) KeepsPartitions() bool {
+	return n.Maintenance && !n.Evacuating && !n.DrainOverridesMaintenance
+}
 
 // Hosts reports whether a controller runs on the node's host: agent.voter names it, or the two have the same name or
 // the same host in their addresses. Loopback does not count, because all daemons of a local cluster share it.

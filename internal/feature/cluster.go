@@ -143,4 +143,6 @@ const (
 const (
 	// ReplacedFilesEvents records an event when an agent accepts other files as a service's.
 	ReplacedFilesEvents Cluster = 10
+	// DecommissionInMaintenance lets an operator decommission a node that is in maintenance or evacuated.
+	DecommissionInMaintenance Cluster = 10
 )

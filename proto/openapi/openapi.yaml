@@ -491,7 +491,9 @@ paths:
             tags:
                 - ClusterService
                 - controller
-            description: Decommission drains nodes and removes them once they are empty. The nodes of one request are planned together.
+            description: |-
+                Decommission drains nodes and removes them once they are empty. The nodes of one request are planned together.
+                 A node in maintenance stays in maintenance, and its evacuated partitions no longer return.
             summary: Decommission
             operationId: ClusterService_Decommission
             parameters:
@@ -655,7 +657,7 @@ paths:
                 - controller
             description: |-
                 SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts, except those of
-                 EvacuationService.Evacuate. Ending it returns the evacuated partitions.
+                 EvacuationService.Evacuate and of a later Decommission. Ending it returns the evacuated partitions.
             summary: Set maintenance
             operationId: ClusterService_SetMaintenance
             parameters:
@@ -5092,6 +5094,9 @@ components:
                 rejoined:
                     type: boolean
                     description: The node is draining because its data directory has registered again after its decommission.
+                drainOverridesMaintenance:
+                    type: boolean
+                    description: The decommission was requested during the node's maintenance, which therefore does not hold it up.
             description: Node is the replicated record of a data node.
         naradplane.v1.NodeForesight:
             type: object

@@ -281,3 +281,26 @@ func TestPostgreSQLWithAGapInItsWALDoesNotMove(t *testing.T) {
 	e.must(os.Remove(middle))
 	e.wants(3, "cannot recover without "+middle, moveDB("node-2", "--dry-run")...)
 }
+
+func TestDecommissionInMaintenanceStartsNoStoppedService(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 0, patient...)
+	a := e.database("node-1", "redis", "db")
+	dir := e.existing(a, "db/0")
+	e.does("store", "adopt", "db", "--store", "db", "--node", "node-1", "--dir", dir)
+	e.moved("db", 0, "node-1")
+	e.does("cluster", "maintenance", "start", "node-1")
+	b := e.database("node-2", "redis", "db")
+	load := e.notes([]string{"db/0"}, a, b)
+	load.more()
+	e.crash(a, dir)
+	e.statusDetails("during the maintenance")
+
+	e.does("cluster", "decommission", "node-1", "--yes")
+	waits := e.problem("move_retrying", "waits for its service, which is down")
+	waits.run()
+	e.says("has left the cluster", "cluster", "decommission", "node-1", "--yes", "--wait")
+	load.more()
+	load.kept()
+	waits.resolved()
+}

@@ -139,7 +139,7 @@ func TestEvacuationObstaclesAndTheirRemedies(t *testing.T) {
 		return harness.Check(code == 0, "%s", out)
 	})
 	e.wants(0, "safe to stop", evacuate("node-1", "--wait")...)
-	e.wants(3, "in maintenance", "cluster", "decommission", "node-1", "--yes")
+	e.wants(3, "min_voters", "cluster", "decommission", "node-1", "--yes")
 	e.wants(3, "cluster maintenance stop", "cluster", "decommission", "node-1", "--cancel")
 	e.awaitOK()
 
@@ -166,6 +166,28 @@ func TestEvacuationObstaclesAndTheirRemedies(t *testing.T) {
 	e.does("cluster", "maintenance", "stop", "node-1")
 	e.problem("cannot_return", "does not satisfy").run().resolved()
 	e.awaitOK()
+	e.verdict()
+}
+
+func TestEvacuatedHostLeavesWithoutReceivingPartitions(t *testing.T) {
+	t.Parallel()
+	e := start(t, 1, 2, patient...)
+	e.create("orders", 2)
+	e.traffic("orders")
+	e.does("cluster", "maintenance", "start", "agent-2", "--evacuate", "--wait")
+	e.does("cluster", "decommission", "agent-2", "--dry-run")
+
+	// The stopped agent keeps the decommission from finishing.
+	agent := e.cluster.Process("agent-2")
+	e.must(agent.Kill())
+	e.does("cluster", "decommission", "agent-2", "--yes")
+	e.says("stays in maintenance", "cluster", "decommission", "agent-2", "--cancel")
+	e.does("cluster", "decommission", "agent-2", "--yes")
+	e.must(agent.Start())
+	e.says("has left the cluster", "cluster", "decommission", "agent-2", "--yes", "--wait")
+	if history := e.does("cluster", "moves", "--history"); strings.Count(history, "flipped") != 1 {
+		t.Errorf("only the evacuation should have moved a partition:\n%s", history)
+	}
 	e.verdict()
 }
 

@@ -47,6 +47,13 @@ func (s *NodeService) decommission(
 	}
 	defer done()
 	w := s.readFull()
+	for i := range w.Nodes {
+		// The simulation and its remedies must see the nodes as the decommission leaves them.
+		if n := &w.Nodes[i]; slices.Contains(ids, n.ID) && n.Maintenance {
+			n.DrainOverridesPins = n.DrainOverridesPins && !n.Evacuating
+			n.Evacuating, n.DrainOverridesMaintenance = false, true
+		}
+	}
 	plan, err := s.planning.simulate(w, planner.WhatIf{Drain: ids, OverridePins: req.GetOverridePins()})
 	if err != nil {
 		return nil, err

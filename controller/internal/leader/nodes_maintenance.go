@@ -15,8 +15,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// SetMaintenance starts or ends a node's maintenance. During maintenance no move to or from the node starts, and its
-// partitions are not force-promoted.
+// SetMaintenance starts or ends a node's maintenance. During maintenance no move to or from the node starts, except
+// those of a drain that is requested meanwhile, and the node's partitions are not force-promoted.
 func (s *NodeService) SetMaintenance(
 	ctx context.Context, req *planev1.SetMaintenanceRequest,
 ) (*planev1.SetMaintenanceResponse, error) {

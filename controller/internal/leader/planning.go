@@ -111,9 +111,19 @@ func (pl *planning) simulate(w snapshot.State, what planner.WhatIf) (planner.For
 }
 
 func (pl *planning) simulateView(w snapshot.State, v planner.View, what planner.WhatIf) (planner.Foresight, error) {
+	overrideMaintenance(v, what.Drain)
 	f, err := planner.Foresee(v, pl.limits(w, pl.now()), what)
 	f.Blocked = pl.forwardersOf(w.Nodes).explain(w.Topics, f.Blocked)
 	return f, err
+}
+
+// overrideMaintenance lets a simulated drain move the partitions of nodes in maintenance, as a real one does.
+func overrideMaintenance(v planner.View, drained []cluster.NodeID) {
+	for i := range v.Nodes {
+		if slices.Contains(drained, v.Nodes[i].ID) {
+			v.Nodes[i].Maintenance = false
+		}
+	}
 }
 
 // limits returns the limits of the planner's next round.

@@ -124,6 +124,7 @@ func (rd *redirector) alternative(
 	id, now := wire.PartitionFromProto(refused.GetPartition()), rd.now()
 	view, limits := rd.planning.view(w, now, false), rd.planning.limits(w, now)
 	clearTarget(view, id)
+	overrideMaintenance(view, what.Drain)
 	for last := refused; ctx.Err() == nil; {
 		k := slices.IndexFunc(view.Nodes, func(n planner.Node) bool { return string(n.ID) == last.GetTo() })
 		if k < 0 || view.Nodes[k].Unreachable {

@@ -86,6 +86,9 @@ func endDrainFirst(holder cluster.Node) string {
 	switch {
 	case holder.Evacuating:
 		return fmt.Sprintf("end the maintenance with %q, then ", endMaintenanceCommand(holder.ID))
+	case holder.Draining && holder.Maintenance:
+		return fmt.Sprintf("cancel the decommission with %q, end the maintenance with %q, then ",
+			cmdline.Decommission.With(holder.ID, "--cancel"), endMaintenanceCommand(holder.ID))
 	case holder.Draining:
 		return fmt.Sprintf("cancel the decommission with %q, then ", cmdline.Decommission.With(holder.ID, "--cancel"))
 	}

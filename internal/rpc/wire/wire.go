@@ -108,6 +108,7 @@ func NodeToProto(n cluster.Node) *planev1.Node {
 		DeadHwmsUnknown: n.DeadHWMsUnknown, Stores: StoresToProto(n.Stores),
 		Labels: n.Labels.Map(), AgentLabels: n.AgentLabels.Map(), DrainOverridesPins: n.DrainOverridesPins,
 		Evacuating: n.Evacuating, EvacuationForced: n.EvacuationForced, Rejoined: n.Rejoined,
+		DrainOverridesMaintenance: n.DrainOverridesMaintenance,
 	}
 }
 
@@ -160,6 +161,7 @@ func NodeFromProto(n *planev1.Node) cluster.Node {
 		Labels: cluster.LabelsOf(n.GetLabels()), AgentLabels: cluster.LabelsOf(n.GetAgentLabels()),
 		DrainOverridesPins: n.GetDrainOverridesPins(),
 		Evacuating:         n.GetEvacuating(), EvacuationForced: n.GetEvacuationForced(), Rejoined: n.GetRejoined(),
+		DrainOverridesMaintenance: n.GetDrainOverridesMaintenance(),
 	}
 }
 

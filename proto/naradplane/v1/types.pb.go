@@ -886,9 +886,11 @@ type Node struct {
 	// An operator has accepted that the controllers lose their quorum while this node's host is down.
 	EvacuationForced bool `protobuf:"varint,29,opt,name=evacuation_forced,json=evacuationForced,proto3" json:"evacuation_forced,omitempty"`
 	// The node is draining because its data directory has registered again after its decommission.
-	Rejoined      bool `protobuf:"varint,30,opt,name=rejoined,proto3" json:"rejoined,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rejoined bool `protobuf:"varint,30,opt,name=rejoined,proto3" json:"rejoined,omitempty"`
+	// The decommission was requested during the node's maintenance, which therefore does not hold it up.
+	DrainOverridesMaintenance bool `protobuf:"varint,31,opt,name=drain_overrides_maintenance,json=drainOverridesMaintenance,proto3" json:"drain_overrides_maintenance,omitempty"`
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -1106,6 +1108,13 @@ func (x *Node) GetEvacuationForced() bool {
 func (x *Node) GetRejoined() bool {
 	if x != nil {
 		return x.Rejoined
+	}
+	return false
+}
+
+func (x *Node) GetDrainOverridesMaintenance() bool {
+	if x != nil {
+		return x.DrainOverridesMaintenance
 	}
 	return false
 }
@@ -3814,7 +3823,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"\arescued\x18\f \x01(\bR\arescued\x12\x16\n" +
 	"\x06active\x18\r \x01(\bR\x06active\x12%\n" +
 	"\x0etopic_released\x18\x0e \x01(\bR\rtopicReleased\x12)\n" +
-	"\x10nothing_restored\x18\x0f \x01(\bR\x0fnothingRestored\"\xc5\t\n" +
+	"\x10nothing_restored\x18\x0f \x01(\bR\x0fnothingRestored\"\x85\n" +
+	"\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12 \n" +
@@ -3846,7 +3856,8 @@ const file_naradplane_v1_types_proto_rawDesc = "" +
 	"evacuating\x18\x1c \x01(\bR\n" +
 	"evacuating\x12+\n" +
 	"\x11evacuation_forced\x18\x1d \x01(\bR\x10evacuationForced\x12\x1a\n" +
-	"\brejoined\x18\x1e \x01(\bR\brejoined\x1a9\n" +
+	"\brejoined\x18\x1e \x01(\bR\brejoined\x12>\n" +
+	"\x1bdrain_overrides_maintenance\x18\x1f \x01(\bR\x19drainOverridesMaintenance\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +

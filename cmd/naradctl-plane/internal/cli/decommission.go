@@ -30,6 +30,10 @@ or cannot serve its copy, the drain waits and names your choices. A controller o
 A drain survives restarts; only --cancel ends it. Nodes named together are planned together, so no
 partition moves from one draining node to another.
 
+A node in maintenance stays in maintenance: its stopped services do not start, and its evacuated
+partitions no longer return. Its agent must run, because only the agent can tell that the host has
+nothing that the cluster needs.
+
   --dry-run   show the moves and any blockers (exit code 3): "refused" if the drain would not
               start, "blocked" if it would start and then wait
   --wait      return once the nodes are removed and their data can be deleted. Ctrl-C stops
@@ -106,7 +110,13 @@ func (d *decommission) runCancel(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		member, _ := d.findMember(ctx, id) // only the wording depends on it
 		if err := d.print(m, func(w io.Writer) {
+			if member.GetNode().GetMaintenance() {
+				cmdline.Fprintf(w, "%s is not draining any more, but stays in maintenance; end it: %s\n", id,
+					cmdline.MaintenanceStop.With(id))
+				return
+			}
 			cmdline.Fprintf(w, "%s is not draining any more; the planner will use it again\n", id)
 		}); err != nil {
 			return err
@@ -184,6 +194,9 @@ func (d *decommission) run(ctx context.Context, in io.Reader) error {
 	return err
 }
 
+// decommissioning reports whether a node is removed once it is drained.
+func decommissioning(n *planev1.Node) bool { return n.GetDraining() && !n.GetEvacuating() }
+
 // recentRemoval is how long --wait still accepts a node that has left. A small node may be gone before a script that
 // has started its drain can wait for it.
 const recentRemoval = time.Minute
@@ -200,7 +213,7 @@ func (d *decommission) alreadyLeaving(ctx context.Context) bool {
 	}
 	return !slices.ContainsFunc(d.ids, func(id string) bool {
 		if n, member := nodes[id]; member {
-			return !n.GetDraining() || n.GetEvacuating()
+			return !decommissioning(n)
 		}
 		return !d.justRemoved(ctx, id)
 	})
@@ -385,7 +398,7 @@ func (d *decommission) waitGone(ctx context.Context, names string) error {
 			switch id := e.GetNode().GetNodeId(); {
 			case !slices.Contains(d.ids, id):
 				continue
-			case !e.GetNode().GetDraining() || e.GetNode().GetEvacuating():
+			case !decommissioning(e.GetNode()):
 				return true, withCode(codeError,
 					fmt.Errorf("%s is not draining any more: the decommission was cancelled", id))
 			}

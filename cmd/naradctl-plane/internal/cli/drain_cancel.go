@@ -37,12 +37,7 @@ func (a *app) cancelDrain(ctx context.Context, id string, cancel func() error) e
 
 // findDrain returns nil unless a node's drain is unfinished. A failed lookup must not prevent the cancellation.
 func (a *app) findDrain(ctx context.Context, id string) *runningDrain {
-	members, _ := call(ctx, a, clients.ListMembers, &planev1.ListMembersRequest{Prefix: id})
-	k := slices.IndexFunc(members.GetMembers(), func(m *planev1.Member) bool { return memberName(m) == id })
-	if k < 0 {
-		return nil
-	}
-	member := members.GetMembers()[k]
+	member, _ := a.findMember(ctx, id)
 	if !member.GetNode().GetDraining() || member.GetNode().GetEvacuating() && member.GetOwned() == 0 {
 		return nil
 	}
@@ -80,7 +75,7 @@ func (d *runningDrain) report(w io.Writer, after *planev1.ListMovesResponse) {
 		case ended && inFlight:
 			cancelled = append(cancelled, fmt.Sprintf("cancelled the move of %s to %s", name, r.GetDestination()))
 		case ended || r.GetSource() != id || !inFlight && r.GetMoveId() < d.node.GetDrainRevision():
-		case d.node.GetEvacuating():
+		case d.node.GetMaintenance(): // nothing can move back yet
 			late = append(late, fmt.Sprintf("too late to cancel: %s has moved to %s", name, r.GetDestination()))
 		default:
 			late = append(late, fmt.Sprintf(

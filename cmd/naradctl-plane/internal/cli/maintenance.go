@@ -17,8 +17,9 @@ import (
 
 const maintenanceLong = `Prepare a node for work on its host.
 
-During maintenance the node gets no new partitions, and cannot be decommissioned. Its agent does not
-restart services that you stop. If the node goes down, no copy of its partitions is force-promoted.
+During maintenance the node gets no new partitions, and its agent does not restart services that you
+stop. If the node goes down, no copy of its partitions is force-promoted. If the host turns out to be
+beyond repair, run "cluster decommission" without ending the maintenance.
 
 With --evacuate, the node's partitions first move to other nodes, so that stopping the host interrupts
 nothing. They return when the maintenance ends. Without --evacuate, the partitions stay, and are
@@ -85,7 +86,7 @@ func (m *maintenance) stopCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "stop ID", Short: "End a node's maintenance",
 		Long: `End a node's maintenance. Its evacuated partitions return, except those that you have moved or pinned
-elsewhere since. An evacuation that is still running is cancelled.
+elsewhere since. An evacuation that is still running is cancelled. A decommission continues.
 
 A host keeps running for a while after its reboot command has returned. In a script, use --after-reboot, so
 that the partitions do not return to a host that is shutting down.`,
@@ -155,7 +156,11 @@ func (m *maintenance) awaitSafeToStop(ctx context.Context) error {
 			showDrain(shown, []*planev1.Member{e})
 			return false, nil
 		}
-		return true, withCode(codeError, fmt.Errorf("the evacuation of %s was cancelled: do not stop its host", m.id))
+		end := "cancelled"
+		if decommissioning(e.GetNode()) {
+			end = "replaced by its decommission"
+		}
+		return true, withCode(codeError, fmt.Errorf("the evacuation of %s was %s: do not stop its host", m.id, end))
 	})
 	if err != nil {
 		return err
@@ -193,9 +198,16 @@ func (m *maintenance) runStop(ctx context.Context) error {
 			return err
 		}
 	}
+	req := &planev1.SetMaintenanceRequest{Id: m.id, NoReturn: m.noReturn}
+	if member, _ := m.findMember(ctx, m.id); decommissioning(member.GetNode()) {
+		// No move is cancelled, and no partition returns.
+		return show(ctx, m.app, clients.SetMaintenance, req, func(w io.Writer, _ *planev1.SetMaintenanceResponse) {
+			cmdline.Fprintf(w, "%s is not in maintenance any more; its decommission continues (to cancel: %s)\n", m.id,
+				cmdline.Decommission.With(m.id, "--cancel"))
+		})
+	}
 	var res *planev1.SetMaintenanceResponse
 	err := m.cancelDrain(ctx, m.id, func() (err error) {
-		req := &planev1.SetMaintenanceRequest{Id: m.id, NoReturn: m.noReturn}
 		res, err = call(ctx, m.app, clients.SetMaintenance, req)
 		return err
 	})
@@ -204,7 +216,7 @@ func (m *maintenance) runStop(ctx context.Context) error {
 	}
 	started, result := time.Now(), ""
 	// Without --wait the count is only a hint, so a failed lookup omits it.
-	if member, err := m.member(ctx); m.wait && (err != nil || member.GetAway() > 0) {
+	if member, err := m.findMember(ctx, m.id); m.wait && (err != nil || member.GetAway() > 0) {
 		after, err := m.awaitMember(ctx, "return to", showReturn)
 		if err != nil {
 			return err
@@ -263,14 +275,14 @@ func showReturn(shown *progress, e *planev1.Member) (done bool, err error) {
 	return false, nil
 }
 
-func (m *maintenance) member(ctx context.Context) (*planev1.Member, error) {
-	list, err := call(ctx, m.app, clients.ListMembers, &planev1.ListMembersRequest{Prefix: m.id})
+func (a *app) findMember(ctx context.Context, id string) (*planev1.Member, error) {
+	list, err := call(ctx, a, clients.ListMembers, &planev1.ListMembersRequest{Prefix: id})
 	if err != nil {
 		return nil, err
 	}
-	k := slices.IndexFunc(list.GetMembers(), func(e *planev1.Member) bool { return memberName(e) == m.id })
+	k := slices.IndexFunc(list.GetMembers(), func(e *planev1.Member) bool { return memberName(e) == id })
 	if k < 0 {
-		return nil, cluster.NoNode(cluster.NodeID(m.id))
+		return nil, cluster.NoNode(cluster.NodeID(id))
 	}
 	return list.GetMembers()[k], nil
 }
@@ -282,7 +294,7 @@ func (m *maintenance) awaitMember(
 	shown := newProgress(m.stderr)
 	defer shown.end()
 	err = m.await(ctx, func(ctx context.Context) (done bool, err error) {
-		if member, err = m.member(ctx); err == nil {
+		if member, err = m.findMember(ctx, m.id); err == nil {
 			return check(shown, member)
 		}
 		if ctx.Err() == nil && transient(err) {

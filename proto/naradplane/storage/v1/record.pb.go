@@ -59,9 +59,11 @@ type NodeRecord struct {
 	Evacuating         bool   `protobuf:"varint,25,opt,name=evacuating,proto3" json:"evacuating,omitempty"`
 	EvacuationForced   bool   `protobuf:"varint,26,opt,name=evacuation_forced,json=evacuationForced,proto3" json:"evacuation_forced,omitempty"`
 	// The current drain began because the data directory registered again after its decommission.
-	Rejoined      bool `protobuf:"varint,27,opt,name=rejoined,proto3" json:"rejoined,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rejoined bool `protobuf:"varint,27,opt,name=rejoined,proto3" json:"rejoined,omitempty"`
+	// The decommission was requested during the node's maintenance, which therefore does not hold it up.
+	DrainOverridesMaintenance bool `protobuf:"varint,28,opt,name=drain_overrides_maintenance,json=drainOverridesMaintenance,proto3" json:"drain_overrides_maintenance,omitempty"`
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *NodeRecord) Reset() {
@@ -279,6 +281,13 @@ func (x *NodeRecord) GetEvacuationForced() bool {
 func (x *NodeRecord) GetRejoined() bool {
 	if x != nil {
 		return x.Rejoined
+	}
+	return false
+}
+
+func (x *NodeRecord) GetDrainOverridesMaintenance() bool {
+	if x != nil {
+		return x.DrainOverridesMaintenance
 	}
 	return false
 }
@@ -3069,7 +3078,7 @@ var File_naradplane_storage_v1_record_proto protoreflect.FileDescriptor
 
 const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\"naradplane/storage/v1/record.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\"\xe0\a\n" +
+	"\"naradplane/storage/v1/record.proto\x12\x15naradplane.storage.v1\x1a!naradplane/storage/v1/level.proto\"\xa6\b\n" +
 	"\n" +
 	"NodeRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x19\n" +
@@ -3102,7 +3111,9 @@ const file_naradplane_storage_v1_record_proto_rawDesc = "" +
 	"evacuating\x18\x19 \x01(\bB\x04\x80\xb5\x18\x05R\n" +
 	"evacuating\x121\n" +
 	"\x11evacuation_forced\x18\x1a \x01(\bB\x04\x80\xb5\x18\x05R\x10evacuationForced\x12 \n" +
-	"\brejoined\x18\x1b \x01(\bB\x04\x80\xb5\x18\bR\brejoined\"\xdf\x01\n" +
+	"\brejoined\x18\x1b \x01(\bB\x04\x80\xb5\x18\bR\brejoined\x12D\n" +
+	"\x1bdrain_overrides_maintenance\x18\x1c \x01(\bB\x04\x80\xb5\x18\n" +
+	"R\x19drainOverridesMaintenance\"\xdf\x01\n" +
 	"\x0fNodeStoreRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04fits\x18\x02 \x01(\tR\x04fits\x12%\n" +

@@ -288,6 +288,7 @@ type ClusterServiceClient interface {
 	// discarded.
 	WatchEvents(context.Context, *v1.WatchEventsRequest) (ClusterServiceWatchEventsClientStream, error)
 	// Decommission drains nodes and removes them once they are empty. The nodes of one request are planned together.
+	// A node in maintenance stays in maintenance, and its evacuated partitions no longer return.
 	Decommission(context.Context, *v1.DecommissionRequest) (*v1.DecommissionResponse, error)
 	// CancelDecommission clears the draining mark.
 	CancelDecommission(context.Context, *v1.CancelDecommissionRequest) (*v1.CancelDecommissionResponse, error)
@@ -320,7 +321,7 @@ type ClusterServiceClient interface {
 	// ForcePromoteMove promotes the destination's copy of a move whose source is dead.
 	ForcePromoteMove(context.Context, *v1.ForcePromoteMoveRequest) (*v1.ForcePromoteMoveResponse, error)
 	// SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts, except those of
-	// EvacuationService.Evacuate. Ending it returns the evacuated partitions.
+	// EvacuationService.Evacuate and of a later Decommission. Ending it returns the evacuated partitions.
 	SetMaintenance(context.Context, *v1.SetMaintenanceRequest) (*v1.SetMaintenanceResponse, error)
 	// GetControllerState reports one controller's own state, not forwarded; for comparing replicas.
 	GetControllerState(context.Context, *v1.GetControllerStateRequest) (*v1.GetControllerStateResponse, error)
@@ -392,6 +393,7 @@ type ClusterServiceHandler interface {
 	// discarded.
 	WatchEvents(context.Context, *v1.WatchEventsRequest, ClusterServiceWatchEventsServerStream) error
 	// Decommission drains nodes and removes them once they are empty. The nodes of one request are planned together.
+	// A node in maintenance stays in maintenance, and its evacuated partitions no longer return.
 	Decommission(context.Context, *v1.DecommissionRequest) (*v1.DecommissionResponse, error)
 	// CancelDecommission clears the draining mark.
 	CancelDecommission(context.Context, *v1.CancelDecommissionRequest) (*v1.CancelDecommissionResponse, error)
@@ -424,7 +426,7 @@ type ClusterServiceHandler interface {
 	// ForcePromoteMove promotes the destination's copy of a move whose source is dead.
 	ForcePromoteMove(context.Context, *v1.ForcePromoteMoveRequest) (*v1.ForcePromoteMoveResponse, error)
 	// SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts, except those of
-	// EvacuationService.Evacuate. Ending it returns the evacuated partitions.
+	// EvacuationService.Evacuate and of a later Decommission. Ending it returns the evacuated partitions.
 	SetMaintenance(context.Context, *v1.SetMaintenanceRequest) (*v1.SetMaintenanceResponse, error)
 	// GetControllerState reports one controller's own state, not forwarded; for comparing replicas.
 	GetControllerState(context.Context, *v1.GetControllerStateRequest) (*v1.GetControllerStateResponse, error)

@@ -28,6 +28,7 @@ members:
       evacuating: false
       evacuationForced: false
       rejoined: false
+      drainOverridesMaintenance: false
     owned: 3
     inbound: 0
     outbound: 0

@@ -2936,6 +2936,7 @@ export const ClusterService: GenService<{
   },
   /**
    * Decommission drains nodes and removes them once they are empty. The nodes of one request are planned together.
+   * A node in maintenance stays in maintenance, and its evacuated partitions no longer return.
    *
    * @generated from rpc naradplane.v1.ClusterService.Decommission
    */
@@ -3096,7 +3097,7 @@ export const ClusterService: GenService<{
   },
   /**
    * SetMaintenance starts or ends maintenance. During maintenance no move to or from the node starts, except those of
-   * EvacuationService.Evacuate. Ending it returns the evacuated partitions.
+   * EvacuationService.Evacuate and of a later Decommission. Ending it returns the evacuated partitions.
    *
    * @generated from rpc naradplane.v1.ClusterService.SetMaintenance
    */

@@ -87,7 +87,7 @@ export const decommission = (id: string): Action => ({
 export const cancelDecommission = (id: string): Action => ({
   label: "Cancel decommission",
   subject: id,
-  effect: "The node stays in the cluster and receives partitions again.",
+  effect: "The node stays in the cluster and receives partitions again, unless it is in maintenance.",
   command: () => ["decommission", id, "--cancel"],
   run: (_, requestId) => cluster.cancelDecommission({ id, requestId }),
 });

@@ -30,7 +30,7 @@ export function NodeDetail({ id, status }: { id: string; status?: GetClusterStat
           <>
             <ActionButton action={node.maintenance ? endMaintenance(id, node.evacuating) : maintenance(id)} />
             {!node.draining && <ActionButton action={evacuate(id)} />}
-            {!node.evacuating && <ActionButton action={node.draining ? cancelDecommission(id) : decommission(id)} />}
+            <ActionButton action={node.draining && !node.evacuating ? cancelDecommission(id) : decommission(id)} />
           </>
         )}
       </Title>
