@@ -32,7 +32,22 @@ func (o *operator) rebootHosts(p *proc) {
 				break
 			}
 		}
+		if w.writesOffHosts() && !w.faultsOver && w.rng.IntN(2) == 0 {
+			o.writeOff(p, n.id)
+		}
 		o.endMaintenance(p, n.id, w.rng.IntN(6) == 0)
+	}
+}
+
+// writesOffHosts selects the seeds with evacuations in which a decommission may replace an evacuation.
+func (w *World) writesOffHosts() bool { return w.Seed%10 == 1 }
+
+// writeOff decommissions a node during its maintenance, and may cancel that.
+func (o *operator) writeOff(p *proc, id cluster.NodeID) {
+	w := o.w
+	o.drain(p, id, true)
+	if p.sleep(w.between(0, 5*time.Second)); w.rng.IntN(2) == 0 {
+		o.drain(p, id, false)
 	}
 }
 
