@@ -26,7 +26,7 @@ func (s *Store) AuditSegments(
 ) (store.LogAudit, error) {
 	a := &audit{store: s, p: p, move: move, fetch: fetch}
 	if l, err := s.Log(p); err == nil {
-		a.saved, _ = readState(s.fs, l.dir) // ConfirmCopy reports an unreadable state file
+		a.saved, _ = readState(s.reads, l.dir) // ConfirmCopy reports an unreadable state file
 	}
 	for _, want := range segments {
 		if err := a.segment(ctx, want); err != nil {
@@ -223,7 +223,8 @@ func (a *audit) repair(ctx context.Context, l *Log, records cluster.OffsetRange)
 	defer ps.auditRepairing.Store(false)
 	// Invariant I3: only the hidden tail may be given up, because it was never acknowledged.
 	hidden := cluster.OffsetRange{From: l.HWM(), To: l.LEO()}
-	done, err := a.store.Repair(ctx, a.p, RepairOptions{Fetch: a.fetch, AcceptLoss: cluster.OffsetRanges{hidden}})
+	opts := RepairOptions{Fetch: a.fetch, AcceptLoss: cluster.OffsetRanges{hidden}}
+	done, err := a.store.repairKnown(ctx, a.p, opts)
 	if err != nil {
 		return nil, fmt.Errorf("repair from the source's copy: %w", err)
 	}

@@ -77,7 +77,7 @@ func (w *groupSnapshots) noteFrozen(l *Log, token store.FreezeToken) {
 	if l.saveFailed.Load() {
 		return // the file is no bound: the log may serve a reset or a deletion that a full disk left out of the file
 	}
-	if st, err := readState(l.store.fs, l.dir); err == nil {
+	if st, err := readState(l.store.reads, l.dir); err == nil {
 		w.frozen.Store(&groupSnapshot{
 			token: token, uptime: l.store.opts.Uptime(), HWM: l.HWM(), Groups: cursorsOf(st), Idle: idleTimes(l),
 		})
@@ -123,7 +123,7 @@ func (s *Store) AuditOpened(
 		return nil, nil, fmt.Errorf("decode the destination's consumer groups: %w", err)
 	}
 	err := s.withClosedCopy(p, id, func(c closedCopy) error {
-		last, err := readState(s.fs, c.dir)
+		last, err := readState(s.reads, c.dir)
 		if err != nil {
 			return nil // as with a damaged segment, the source has nothing to compare or to offer
 		}

@@ -31,7 +31,8 @@ var (
 	_ store.LogAuditor    = (*Store)(nil)
 	_ store.SourceAuditor = (*Store)(nil)
 
-	errPageFull = errors.New("the page is full")
+	errPageFull      = errors.New("the page is full")
+	errReadableAgain = errors.New("a block is readable again")
 )
 
 // closedCopy is the listing of a copy that a move has left behind or staged.
@@ -84,6 +85,7 @@ func (s *Store) withClosedCopy(p cluster.PartitionID, id store.Identity, read fu
 	if err != nil {
 		return fmt.Errorf("list the source's copy: %w", err)
 	}
+	s.retryClosed(dir, files)
 	c := closedCopy{dir: dir}
 	for i, f := range files {
 		x := extent{path: s.fs.PathJoin(dir, f.name), base: f.base, end: unknownEnd, size: f.size}
@@ -104,18 +106,57 @@ func (s *Store) withClosedCopy(p cluster.PartitionID, id store.Identity, read fu
 	return nil
 }
 
+// retryClosed occasionally retries the unreadable blocks of a closed copy, which no verification reaches.
+func (s *Store) retryClosed(dir string, files []dirFile) {
+	s.reads.RetryIfDue(s.life, s.fs.PathJoin(dir, stateName))
+	for _, f := range files {
+		s.reads.RetryIfDue(s.life, s.fs.PathJoin(dir, f.name))
+	}
+}
+
+// surveyRetrying surveys a segment of a closed copy. When it reaches a needed record that is unreadable, it tries the
+// segment's bad blocks again, once.
+func (s *Store) surveyRetrying(
+	ctx context.Context, x extent, needed cluster.OffsetRange, onRecord func(store.Record) error,
+) (*survey, error) {
+	var retried bool
+	var resume cluster.Offset
+	v := surveyor{fs: s.reads}
+	v.onRecord = func(r store.Record) error {
+		if r.Offset < resume {
+			return nil // delivered before the retry
+		}
+		return onRecord(r)
+	}
+	v.onDamage = func(d Damage) error {
+		if retried || d.To <= needed.From || d.From >= needed.To {
+			return nil
+		}
+		if retried = true; !s.reads.Retry(ctx, x.path) {
+			return nil
+		}
+		resume = d.From
+		return errReadableAgain
+	}
+	found, err := v.run(ctx, x)
+	if errors.Is(err, errReadableAgain) {
+		return v.run(ctx, x)
+	}
+	return found, err
+}
+
 // CopyHWM implements store.LogAuditor.
 func (s *Store) CopyHWM(ctx context.Context, p cluster.PartitionID, id store.Identity) (cluster.Offset, error) {
 	var hwm cluster.Offset
 	err := s.withClosedCopy(p, id, func(c closedCopy) error {
-		st, stateErr := readState(s.fs, c.dir)
+		st, stateErr := readState(s.reads, c.dir)
 		if len(c.segments) == 0 {
 			if stateErr == nil {
 				hwm = st.LogStart
 			}
 			return nil
 		}
-		last, err := surveyor{fs: s.fs}.run(ctx, c.segments[len(c.segments)-1])
+		last, err := surveyor{fs: s.reads}.run(ctx, c.segments[len(c.segments)-1])
 		if err != nil {
 			return err
 		}
@@ -159,7 +200,7 @@ func (s *Store) DigestCopy(
 
 // digestFile returns the XXH3-64 of a file's first size bytes, or of fewer if it is shorter.
 func (s *Store) digestFile(ctx context.Context, path string, size int64) (uint64, error) {
-	f, err := s.fs.Open(path, vfs.SequentialReadsOption)
+	f, err := s.reads.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
 		return 0, err
 	}
@@ -204,7 +245,8 @@ func (s *Store) ReadCopy(
 			if x.end <= from || x.base >= to {
 				continue
 			}
-			_, err := surveyor{fs: s.fs, onRecord: collect}.run(ctx, x)
+			// A repair asks for the record that it would otherwise give up.
+			_, err := s.surveyRetrying(ctx, x, cluster.OffsetRange{From: from, To: from + 1}, collect)
 			if errors.Is(err, errPageFull) {
 				break
 			}

@@ -78,6 +78,13 @@ func (l *Log) isDamaged() bool {
 	return l.queue.damage != nil
 }
 
+// hasSurvey reports whether damage is recorded for a segment.
+func (l *Log) hasSurvey(g *segment) bool {
+	l.view.RLock()
+	defer l.view.RUnlock()
+	return g.survey != nil
+}
+
 // report records or clears a problem, unless the log is closed.
 func (l *Log) report(cause health.Cause, err error) {
 	l.queue.Lock()
@@ -133,7 +140,7 @@ func (l *Log) inspect(ctx context.Context, g *segment, pace func(context.Context
 	if !present {
 		return &survey{}, nil
 	}
-	s, err := surveyor{fs: l.store.fs, pace: pace}.run(ctx, x)
+	s, err := surveyor{fs: l.store.reads, pace: pace}.run(ctx, x)
 	if closed := l.checkOpen(); closed != nil {
 		return nil, closed // a closed log's files may have been moved or deleted, which is not damage
 	}
@@ -183,12 +190,16 @@ const verifyStep = 64 << 20
 
 // Verify reads the next segments from disk, starting at an offset, and records any damage. If the files of a damaged
 // log turn out to be intact, for example because they were restored from a backup, it accepts appends again.
+// Blocks that were unreadable are tried again.
 func (s *Store) Verify(ctx context.Context, p cluster.PartitionID, from cluster.Offset) (Verification, error) {
 	l, err := s.Log(p)
 	if err != nil {
 		if ps := s.known(p); ps != nil {
 			ps.opMu.Lock()
 			defer ps.opMu.Unlock()
+			if err := s.retryState(ctx, ps); err != nil {
+				return Verification{}, err
+			}
 			if damage := s.closedDamage(ps); len(damage) > 0 {
 				return Verification{Damage: damage}, nil
 			}
@@ -204,6 +215,7 @@ func (s *Store) Verify(ctx context.Context, p cluster.PartitionID, from cluster.
 			out.Next = g.base
 			return out, nil
 		}
+		s.reads.Retry(ctx, l.path(g.name))
 		l.evict(g)
 		found, err := l.inspect(ctx, g, nil)
 		if err != nil {
@@ -221,6 +233,23 @@ func (s *Store) Verify(ctx context.Context, p cluster.PartitionID, from cluster.
 		_, err = s.Repair(ctx, p, RepairOptions{})
 	}
 	return out, err
+}
+
+// checkLastBlock looks for damage after an append to g has failed. The kernel reads a partly filled block before it
+// writes to it, so an unreadable one would fail every further append, and be read by each.
+func (l *Log) checkLastBlock(g *segment, appendErr error) {
+	if g.size == 0 || !errors.Is(appendErr, syscall.EIO) {
+		return
+	}
+	f, err := l.store.reads.Open(l.path(g.name))
+	if err != nil {
+		return // the append's own error is reported
+	}
+	_, err = f.ReadAt(make([]byte, 1), g.size-1)
+	_ = f.Close() // read-only
+	if errors.Is(err, syscall.EIO) {
+		_, _ = l.inspect(l.store.life, g, nil) // it records the damage
+	}
 }
 
 // evict drops a segment from the page cache, so that the next read tests the disk.

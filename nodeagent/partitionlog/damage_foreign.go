@@ -60,6 +60,6 @@ func (l *Log) isStray(st *state, f dirFile) bool {
 		return false
 	}
 	before := st.Segments[i-1]
-	s, err := scan(context.Background(), l.store.fs, l.path(segmentName(before.Base)), before.Base, before.Size)
+	s, err := scan(context.Background(), l.store.reads, l.path(segmentName(before.Base)), before.Base, before.Size)
 	return err == nil && s.chk.next > f.base // recovery reports a segment that cannot be read
 }

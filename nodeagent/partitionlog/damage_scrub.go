@@ -91,6 +91,10 @@ func (c *scrubber) scrubLog(ctx context.Context, l *Log) {
 	}
 	cold := c.store.opts.Clock().Add(-coldAfter).UnixMilli()
 	for _, g := range l.segments() {
+		if !l.hasSurvey(g) {
+			// Recorded damage needs an operator, so it must not rest on an earlier error from which the disk recovered.
+			c.store.reads.Retry(ctx, l.path(g.name))
+		}
 		found, err := l.inspect(ctx, g, c.pace)
 		if ctx.Err() != nil || l.checkOpen() != nil {
 			return
@@ -243,7 +247,10 @@ func (l *Log) checkState() error {
 		l.saver.Unlock()
 		return nil
 	}
-	found, _, err := openStateFile(l.store.fs, l.dir)
+	found, _, err := openStateFile(l.store.reads, l.dir)
+	if err == nil {
+		err = found.readErr
+	}
 	if err == nil && l.saver.file.slotSize > 0 && !found.repeated && found.number < l.saver.file.number {
 		err = errBadState
 	}

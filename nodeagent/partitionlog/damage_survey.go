@@ -4,15 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"math"
-	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/blockread"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -20,6 +19,8 @@ const (
 	// unknownEnd is the end offset of a last segment that recovery could not read to its end.
 	unknownEnd = cluster.Offset(math.MaxUint64)
 	sectorSize = 512
+	// causeIOError is the cause of damage that includes an unreadable sector.
+	causeIOError = "the disk returns an I/O error"
 )
 
 // extent describes what a segment file should contain: size bytes with the records [base, end).
@@ -92,6 +93,13 @@ func (v surveyor) walk(w *window, x extent, shortCause string) (*survey, error) 
 	for pos < w.size || s.incomplete(x, pos) || w.file == nil {
 		r, n := w.frame(pos)
 		if n > 0 && r.Offset == s.next && s.next < x.end {
+			if w.unreadable.Overlaps(pos, pos+int64(n)) {
+				// The checksum proves that the sectors held zeros. No record is lost, but the file needs a rewrite.
+				d := Damage{File: x.path, Position: pos, From: r.Offset, To: r.Offset, Cause: causeIOError}
+				if err := v.note(s, d); err != nil {
+					return nil, err
+				}
+			}
 			s.add(x.base, r, pos)
 			pos += int64(n)
 			if v.onRecord != nil {
@@ -105,14 +113,11 @@ func (v surveyor) walk(w *window, x extent, shortCause string) (*survey, error) 
 		if w.err != nil {
 			return nil, w.err
 		}
-		s.damage = append(s.damage, d)
 		if !d.Estimated {
 			s.next = d.To
 		}
-		if v.onDamage != nil {
-			if err := v.onDamage(d); err != nil {
-				return nil, err
-			}
+		if err := v.note(s, d); err != nil {
+			return nil, err
 		}
 		if resume < 0 {
 			break
@@ -121,6 +126,15 @@ func (v surveyor) walk(w *window, x extent, shortCause string) (*survey, error) 
 		s.idx = append(s.idx, indexEntry{rel: uint32(d.To - x.base), pos: uint32(pos)})
 	}
 	return s, w.err
+}
+
+// note adds damage to a survey.
+func (v surveyor) note(s *survey, d Damage) error {
+	s.damage = append(s.damage, d)
+	if v.onDamage == nil {
+		return nil
+	}
+	return v.onDamage(d)
 }
 
 // incomplete reports whether more records must follow at pos.
@@ -151,9 +165,9 @@ type window struct {
 
 	start int64
 	buf   []byte
-	// badSector is where the last unreadable sector ends.
-	badSector int64
-	err       error
+	// unreadable holds the sectors that have failed so far.
+	unreadable blockread.Ranges
+	err        error
 }
 
 // at returns n bytes at pos, or fewer at the end of the file. They are valid until the next call.
@@ -176,21 +190,12 @@ func (w *window) load(pos int64, n int) error {
 		w.buf = make([]byte, n)
 	}
 	w.start, w.buf = pos, w.buf[:n]
-	for done, step := 0, n; done < n; {
-		b := w.buf[done:min(done+step, n)]
-		got, err := w.file.ReadAt(b, pos+int64(done))
-		switch {
-		case errors.Is(err, syscall.EIO) && step > sectorSize:
-			step = sectorSize
-			continue
-		case errors.Is(err, syscall.EIO):
-			w.badSector = pos + int64(done+len(b))
-		case err != nil && err != io.EOF:
-			return fmt.Errorf("verify segment: %w", err)
-		}
-		clear(b[got:])
-		done += len(b)
+	got, unreadable, err := blockread.ReadZeroFilled(w.ctx, w.file, w.buf, pos)
+	if err != nil && err != io.EOF {
+		return fmt.Errorf("verify segment: %w", err)
 	}
+	clear(w.buf[got:])
+	w.unreadable.Add(unreadable)
 	if w.pace != nil {
 		return w.pace(w.ctx, n)
 	}
@@ -228,9 +233,13 @@ func (w *window) damageAt(x extent, pos int64, next cluster.Offset, shortCause s
 	case x.end == unknownEnd:
 		d.To, d.Estimated = next+maxRecordsIn(x.size-pos), true
 	}
+	end := resume
+	if resume < 0 {
+		end = w.size
+	}
 	switch {
-	case w.badSector > pos:
-		d.Cause = "the disk returns an I/O error"
+	case w.unreadable.Overlaps(pos, end):
+		d.Cause = causeIOError
 	case d.From == d.To && pos < w.size:
 		d.Cause = "unexpected bytes"
 	case resume < 0 && pos+int64(max(claimed, FrameOverhead)) > w.size:
@@ -268,8 +277,13 @@ func (w *window) resynchronize(bad int64, next, end cluster.Offset) (int64, clus
 
 // torn reports whether an interrupted append explains the bad frame at pos, where record next should be. Such an
 // append leaves the file short, or leaves sectors of the frame unwritten, which read as zeros. A frame that was
-// written completely and changed afterwards may have been acknowledged, and must not be cut off.
+// written completely and changed afterwards may have been acknowledged, and must not be cut off. Neither must
+// an unreadable sector, whose content is unknown.
 func (w *window) torn(pos int64, next cluster.Offset) bool {
+	return w.looksTorn(pos, next) && !w.unreadable.Overlaps(pos, w.size)
+}
+
+func (w *window) looksTorn(pos int64, next cluster.Offset) bool {
 	end, _ := w.resynchronize(pos, next, unknownEnd)
 	if end < 0 {
 		offset, n := w.header(pos)
@@ -280,7 +294,7 @@ func (w *window) torn(pos int64, next cluster.Offset) bool {
 	for pos < end {
 		n := sectorSize - int(pos%sectorSize)
 		if len(bytes.TrimLeft(w.at(pos, n), "\x00")) == 0 {
-			return w.badSector == 0
+			return true
 		}
 		pos += int64(n)
 	}

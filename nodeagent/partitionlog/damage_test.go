@@ -21,6 +21,8 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/blockread"
+	"github.com/naradctl/naradctl-plane/test/rig/memdisk"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -236,25 +238,16 @@ func TestBadSectorCostsOnlyItsRecords(t *testing.T) {
 	for o := range cluster.Offset(8) {
 		file = appendFrame(file, o, &store.Record{Value: make([]byte, sectorSize-FrameOverhead)})
 	}
-	w := &window{ctx: bg, file: badSectorFile{file, 3 * sectorSize}, size: int64(len(file))}
+	disk := memdisk.NewFailing(vfs.NewMem())
+	must.OK(t, writeSynced(disk, "segment", bytes.Clone(file)))
+	disk.Spoil("segment", 3*sectorSize, sectorSize)
+	w := &window{ctx: bg, file: must.Get(blockread.New(disk).Open("segment")), size: int64(len(file))}
 	got, err := surveyor{}.walk(w, extent{end: 8, size: w.size}, "")
 	must.OK(t, err)
 	want := []Damage{{Position: 3 * sectorSize, From: 3, To: 4, Cause: "the disk returns an I/O error"}}
 	if !slices.Equal(got.damage, want) || got.records != 7 {
 		t.Fatalf("%d intact records, damage %v", got.records, got.damage)
 	}
-}
-
-type badSectorFile struct {
-	content []byte
-	bad     int64
-}
-
-func (f badSectorFile) ReadAt(b []byte, at int64) (int, error) {
-	if at <= f.bad && f.bad < at+int64(len(b)) {
-		return 0, syscall.EIO
-	}
-	return copy(b, f.content[at:]), nil
 }
 
 func TestScrubFindsDamageAtItsRate(t *testing.T) {

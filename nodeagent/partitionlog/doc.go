@@ -33,6 +33,9 @@
 // Store.Verify and the background scrub all locate damage with the surveyor. Store.Repair rewrites the affected
 // segments, and every record keeps its offset.
 //
+// Files are read through internal/host/blockread, so a bad block costs only the records that it touches, and is never
+// taken for a torn append. Background reads skip the blocks that have failed. Verify, Repair and a salvage retry them.
+//
 // # Concurrency
 //
 // Store and Log are safe for concurrent use; a Staging is not. The lock order is: the partition's opMu, the log's

@@ -222,6 +222,7 @@ func (l *Log) commit(batch []*appendReq, buf []byte) (cluster.Offset, error) {
 	ev := faults.Event{TopicID: uint64(l.p.Topic), Index: l.p.Index}
 	l.active.tailLeft = true
 	if _, err := l.active.file.WriteAt(buf, g.size); err != nil {
+		defer l.checkLastBlock(g, err)
 		return 0, l.failed(fmt.Errorf("append to partition %s: write: %w", l.p, err))
 	}
 	ev.Point = faults.AppendWritten

@@ -27,11 +27,11 @@ func openLog(s *Store, ps *partitionState, m *copyMeta, epoch cluster.Epoch, tok
 		t := *token
 		l.queue.frozen = &t
 	}
-	file, st, err := openStateFile(s.fs, dir)
+	file, st, err := openStateFile(s.reads, dir)
 	if err != nil {
 		return nil, corrupt(ps.p, stateName, 0, "%v", err)
 	}
-	if err := file.sync(); err != nil {
+	if err := file.sync(st); err != nil {
 		return nil, err
 	}
 	l.saver.file = file
@@ -105,7 +105,8 @@ func (l *Log) recoverSegments(st *state, files []dirFile, proven map[string]*sca
 		ls := listed[g.base]
 		if !ls.Sealed && g.size > 0 {
 			// The state file does not list the segment as sealed, so its last sync may have failed too.
-			if err := l.resync(g, min(ls.Size, g.size), g.size); err != nil {
+			// A bad block fails the resync, but must not keep the log closed. The repair rewrites the file.
+			if err := l.resync(g, min(ls.Size, g.size), g.size); err != nil && !l.hasDamage(g, files[i+1].base) {
 				return err
 			}
 		}
@@ -116,6 +117,11 @@ func (l *Log) recoverSegments(st *state, files []dirFile, proven map[string]*sca
 		}
 	}
 	return nil
+}
+
+// hasDamage reports whether a sealed segment that must end at the given offset is damaged.
+func (l *Log) hasDamage(g *segment, end cluster.Offset) bool {
+	return l.ensureKnown(g, end) == nil && l.hasSurvey(g)
 }
 
 // withMissing adds an empty entry for each segment that the state requires but the directory lacks.
@@ -158,7 +164,7 @@ func (l *Log) recoverActive(st *state, proven map[string]*scanResult, reached cl
 		}
 	}
 	onDisk := g.size
-	s, err := scan(context.Background(), l.store.fs, l.path(g.name), g.base, onDisk)
+	s, err := scan(context.Background(), l.store.reads, l.path(g.name), g.base, onDisk)
 	if suggestsDamage(err) {
 		return l.recoverDamaged(st, g, floor)
 	}
@@ -181,7 +187,7 @@ func (l *Log) recoverActive(st *state, proven map[string]*scanResult, reached cl
 	}
 	if good < s.size {
 		// Scan again, so that the digests cover only the bytes that remain.
-		if s, err = scan(context.Background(), l.store.fs, l.path(g.name), g.base, good); err != nil {
+		if s, err = scan(context.Background(), l.store.reads, l.path(g.name), g.base, good); err != nil {
 			return err
 		}
 	}
@@ -207,7 +213,7 @@ func (l *Log) recoverActive(st *state, proven map[string]*scanResult, reached cl
 }
 
 func (s *Store) tornAt(path string, size, pos int64, next cluster.Offset) (bool, error) {
-	f, err := s.fs.Open(path)
+	f, err := s.reads.Open(path)
 	if err != nil {
 		return false, fmt.Errorf("scan segment: %w", err)
 	}

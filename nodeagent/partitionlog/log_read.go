@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/host/blockread"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -27,6 +28,7 @@ const (
 
 // readFrames calls fn for each frame in [pos, limit) of a file, until fn returns false. chunk is the size of the first
 // read. Keys and values remain valid after fn returns. The error is a *badFrame if the valid frames end before limit.
+// Unreadable sectors count as zeros, so they fail only the frames that they touch.
 func readFrames(
 	fs vfs.FS, path string, pos, limit int64, chunk int, fn func(r store.Record, start, end int64) bool,
 ) (err error) {
@@ -40,7 +42,7 @@ func readFrames(
 	defer func() { err = errors.Join(err, f.Close()) }()
 	for want := int64(chunk); pos < limit; {
 		buf := make([]byte, min(max(want, frameHeader), limit-pos))
-		n, err := f.ReadAt(buf, pos)
+		n, _, err := blockread.ReadZeroFilled(context.Background(), f, buf, pos)
 		if err != nil && (err != io.EOF || n == 0) {
 			if err == io.EOF {
 				return &badFrame{pos}
@@ -166,7 +168,7 @@ func (l *Log) readSegment(
 	chunk := int(min(max(int64(maxBytes-min(*bytes, maxBytes)), minReadChunk), firstReadChunk))
 	next, began := cluster.Offset(0), false
 	gap := int64(-1)
-	err = readFrames(l.store.fs, l.path(g.name), pos, size, chunk, func(r store.Record, start, _ int64) bool {
+	err = readFrames(l.store.reads, l.path(g.name), pos, size, chunk, func(r store.Record, start, _ int64) bool {
 		if began && r.Offset != next || !began && r.Offset > from {
 			gap = start
 			return false

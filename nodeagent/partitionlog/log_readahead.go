@@ -19,7 +19,7 @@ type readAhead struct {
 
 func (l *Log) readAhead(g *segment) *readAhead {
 	r := &readAhead{store: l.store}
-	if f, err := l.store.fs.Open(l.path(g.name)); err == nil {
+	if f, err := l.store.reads.Open(l.path(g.name)); err == nil {
 		r.file = f
 	}
 	return r

@@ -148,7 +148,7 @@ func (l *Log) cutSegment() error {
 	if err != nil {
 		return err
 	}
-	s, err := scan(context.Background(), l.store.fs, l.path(g.name), g.base, pos)
+	s, err := scan(context.Background(), l.store.reads, l.path(g.name), g.base, pos)
 	if err != nil {
 		return err
 	}
@@ -169,7 +169,8 @@ func (l *Log) cutSegment() error {
 // position returns the position in g of the frame with offset off, or g's size if off is its end.
 func (l *Log) position(g *segment, off cluster.Offset) (int64, error) {
 	pos := g.idx.locate(g.base, off)
-	err := readFrames(l.store.fs, l.path(g.name), pos, g.size, scanChunk, func(r store.Record, start, end int64) bool {
+	path := l.path(g.name)
+	err := readFrames(l.store.reads, path, pos, g.size, scanChunk, func(r store.Record, start, end int64) bool {
 		if r.Offset >= off {
 			return false
 		}

@@ -7,12 +7,17 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/naradctl/naradctl-plane/internal/host/blockread"
 )
 
 // openPlain opens a real file for the monitor, without the system calls by which vfs.Default probes each file's support
 // for polling and for syncing ranges. It returns nil for another file system and on any error. The caller then opens
 // the file through fs, which reports the error.
 func openPlain(fs vfs.FS, path string) *os.File {
+	if reads, ok := fs.(*blockread.FS); ok {
+		fs = reads.Unwrap()
+	}
 	if fs != vfs.Default {
 		return nil
 	}

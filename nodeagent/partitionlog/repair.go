@@ -62,7 +62,19 @@ type Repaired struct {
 // one is fetched, or replaced with a placeholder. It returns BLOCKED and changes nothing if the loss is not accepted.
 //
 // Each segment is replaced by an atomic rename, so after a crash it is either repaired or still damaged.
+//
+// Blocks that were unreadable are tried again first, so that an error from which the disk has recovered loses nothing.
 func (s *Store) Repair(ctx context.Context, p cluster.PartitionID, o RepairOptions) (Repaired, error) {
+	if l, err := s.Log(p); err == nil {
+		for _, g := range l.segments() {
+			s.reads.Retry(ctx, l.path(g.name))
+		}
+	}
+	return s.repairKnown(ctx, p, o)
+}
+
+// repairKnown is Repair without another attempt at the segments' unreadable blocks.
+func (s *Store) repairKnown(ctx context.Context, p cluster.PartitionID, o RepairOptions) (Repaired, error) {
 	ps := s.known(p)
 	if ps == nil {
 		return Repaired{}, notOwner(p)
@@ -71,7 +83,7 @@ func (s *Store) Repair(ctx context.Context, p cluster.PartitionID, o RepairOptio
 	defer ps.repairing.Unlock()
 	l := ps.open()
 	if l == nil {
-		return s.rebuildState(ps, o)
+		return s.rebuildState(ctx, ps, o)
 	}
 	if !l.isDamaged() {
 		return Repaired{}, nil
@@ -120,7 +132,7 @@ func (w *segmentWriter) write(r store.Record) error {
 
 // rewrite writes a synced replacement next to g, if g is damaged.
 func (r *repair) rewrite(ctx context.Context, g *segment) (err error) {
-	l, fs := r.log, r.log.store.fs
+	l, fs := r.log, r.log.store.reads
 	l.view.RLock()
 	x, _ := l.extentLocked(g)
 	damaged := g.survey != nil

@@ -160,7 +160,7 @@ func (l *Log) rewriteSegment(g *segment, hwm, shift cluster.Offset) (n int64, er
 		n += int64(len(buf))
 		buf = buf[:0]
 	}
-	rerr := readFrames(l.store.fs, l.path(g.name), 0, g.size, scanChunk, func(r store.Record, _, _ int64) bool {
+	rerr := readFrames(l.store.reads, l.path(g.name), 0, g.size, scanChunk, func(r store.Record, _, _ int64) bool {
 		if r.Offset >= hwm {
 			return false
 		}

@@ -2,6 +2,8 @@ package partitionlog
 
 import (
 	"context"
+	"errors"
+	"syscall"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -14,17 +16,40 @@ func (s *Store) stateDamage(p cluster.PartitionID) (Damage, bool) {
 		return Damage{}, false
 	}
 	d := Damage{File: s.fs.PathJoin(s.activeDir(p), stateName), Cause: "the file is missing"}
-	_, err := readState(s.fs, s.activeDir(p))
+	_, err := readState(s.reads, s.activeDir(p))
 	if err != nil && !notExist(err) {
 		d.Cause = err.Error()
 	}
 	return d, err != nil
 }
 
+// retryState reads a closed copy's state file again. If the file was unreadable at startup and no longer is, the copy
+// can be opened, and retryState returns BLOCKED to report that. opMu is held.
+func (s *Store) retryState(ctx context.Context, ps *partitionState) error {
+	dir, old := s.activeDir(ps.p), ps.view.active
+	s.reads.Retry(ctx, s.fs.PathJoin(dir, stateName))
+	if err := ctx.Err(); err != nil || old == nil || old.unlisted || !errors.Is(old.damaged, syscall.EIO) {
+		return err
+	}
+	m, _, err := s.meta(dir)
+	if err != nil || m.damaged != nil {
+		return err
+	}
+	ps.view.Lock()
+	ps.view.active = m
+	ps.view.Unlock()
+	s.problems.Clear(ps.p)
+	return cluster.Errorf(cluster.ReasonBlocked,
+		"the state file is readable again, so the agent reopens the partition; repeat the command in a moment")
+}
+
 // rebuildState replaces an unreadable state file with one derived from the segments. The agent then opens the copy.
-func (s *Store) rebuildState(ps *partitionState, o RepairOptions) (Repaired, error) {
+func (s *Store) rebuildState(ctx context.Context, ps *partitionState, o RepairOptions) (Repaired, error) {
 	ps.opMu.Lock()
 	defer ps.opMu.Unlock()
+	if err := s.retryState(ctx, ps); err != nil {
+		return Repaired{}, err
+	}
 	damage := s.closedDamage(ps)
 	if len(damage) == 0 {
 		return Repaired{}, notOwner(ps.p)
@@ -90,7 +115,7 @@ func (s *Store) missingEnd(ps *partitionState) (Damage, bool) {
 	}
 	last := files[len(files)-1]
 	x := extent{path: s.fs.PathJoin(dir, last.name), base: last.base, end: unknownEnd, size: last.size}
-	found, err := surveyor{fs: s.fs}.run(context.Background(), x)
+	found, err := surveyor{fs: s.reads}.run(context.Background(), x)
 	if err != nil || len(found.damage) > 0 {
 		return Damage{}, false // opening the log reports this error or damage
 	}

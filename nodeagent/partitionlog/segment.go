@@ -89,7 +89,7 @@ func (l *Log) ensureKnown(g *segment, end cluster.Offset) error {
 	if known {
 		return nil
 	}
-	s, err := scan(context.Background(), l.store.fs, l.path(g.name), g.base, size)
+	s, err := scan(context.Background(), l.store.reads, l.path(g.name), g.base, size)
 	if err != nil && !suggestsDamage(err) {
 		return err
 	}

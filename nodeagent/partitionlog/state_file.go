@@ -2,6 +2,7 @@ package partitionlog
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/naradctl/naradctl-plane/internal/host/blockread"
 	"github.com/naradctl/naradctl-plane/internal/host/resync"
 )
 
@@ -23,26 +25,68 @@ type stateFile struct {
 	number   uint64 // of the newest state
 	// repeated means that both slots hold the newest state. The next open takes the repetition as proof of durability.
 	repeated bool
+	// readErr is set if a part of the file is unreadable, although a slot is valid.
+	readErr error
 }
 
 // stateBuffers saves allocations and system calls for the monitor, which keeps reading state files.
 var stateBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
-// openStateFile reads a copy's state file. Call settle before relying on the state being durable.
+// openStateFile reads a copy's state file. Call sync before relying on the state being durable. An unreadable slot is
+// ignored, like one with a wrong checksum.
 func openStateFile(fs vfs.FS, dir string) (stateFile, *state, error) {
-	in, err := openReader(fs, fs.PathJoin(dir, stateName))
-	if err != nil {
-		return stateFile{}, nil, fmt.Errorf("read state: %w", err)
-	}
 	b := stateBuffers.Get().(*bytes.Buffer)
 	defer stateBuffers.Put(b) // a decoded state does not refer to the buffer
 	b.Reset()
-	_, err = b.ReadFrom(io.LimitReader(in, maxStateSize))
-	if err = errors.Join(err, in.Close()); err != nil {
+	path := fs.PathJoin(dir, stateName)
+	var err error
+	reads, ok := fs.(*blockread.FS)
+	failed := ok && reads.HasFailed(path)
+	if !failed {
+		err = readBuffered(fs, path, b)
+	}
+	file, content := stateFile{fs: fs, dir: dir}, b.Bytes()
+	if failed || errors.Is(err, syscall.EIO) {
+		var unreadable blockread.Ranges
+		if content, unreadable, err = readZeroFilled(fs, path); len(unreadable) > 0 {
+			file.readErr = &blockread.Error{Path: path, Range: unreadable[0]}
+		}
+	}
+	if err != nil {
 		return stateFile{}, nil, fmt.Errorf("read state: %w", err)
 	}
-	s, found, err := decodeSlots(b.Bytes())
-	return stateFile{fs: fs, dir: dir, slotSize: found.slotSize, number: found.number, repeated: found.repeated}, s, err
+	s, found, err := decodeSlots(content)
+	if err != nil && file.readErr != nil {
+		err = fmt.Errorf("read state: %w", file.readErr)
+	}
+	file.slotSize, file.number, file.repeated = found.slotSize, found.number, found.repeated
+	return file, s, err
+}
+
+// readBuffered appends a state file to b.
+func readBuffered(fs vfs.FS, path string, b *bytes.Buffer) error {
+	in, err := openReader(fs, path)
+	if err != nil {
+		return err
+	}
+	_, err = b.ReadFrom(io.LimitReader(in, maxStateSize))
+	return errors.Join(err, in.Close())
+}
+
+// readZeroFilled returns a state file with zeros in place of its unreadable sectors.
+func readZeroFilled(fs vfs.FS, path string) ([]byte, blockread.Ranges, error) {
+	f, err := fs.Open(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { _ = f.Close() }() // read-only
+	info, err := f.Stat()
+	if err != nil {
+		return nil, nil, err
+	}
+	b := make([]byte, min(info.Size(), maxStateSize))
+	_, unreadable, err := blockread.ReadZeroFilled(context.Background(), f, b, 0)
+	return b, unreadable, err
 }
 
 func readState(fs vfs.FS, dir string) (*state, error) {
@@ -51,8 +95,12 @@ func readState(fs vfs.FS, dir string) (*state, error) {
 }
 
 // sync makes a newly opened state file durable, because its writer may have crashed before the sync, or the sync may
-// have failed. A repeated state is already durable.
-func (f *stateFile) sync() error {
+// have failed. A repeated state is already durable. A partly unreadable file is replaced with its state, s.
+func (f *stateFile) sync(s *state) error {
+	if f.readErr != nil {
+		f.slotSize, f.readErr = 0, nil
+		return f.replace(s)
+	}
 	if f.repeated {
 		return nil
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/destroy"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/blockread"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -88,6 +89,9 @@ const (
 type Store struct {
 	opts Options
 	fs   vfs.FS
+	// reads is fs for reading segments and state files, which may have unreadable blocks. A Staging reads through fs,
+	// because nothing would retry the blocks that were remembered for it.
+	reads *blockread.FS
 	// everFilling is set once any log has been filling. Until then FillingTopics, which runs on every change of the
 	// routes, skips its scan.
 	everFilling atomic.Bool
@@ -231,6 +235,7 @@ func Open(opts Options) (*Store, error) {
 		opts.Pacer = pacing.New()
 	}
 	s := &Store{opts: opts, fs: opts.FS, opened: time.Now(), dirty: make(chan struct{}, 1)}
+	s.reads = blockread.New(opts.FS)
 	s.appends = opts.Pacer.NewSignal(pacing.Clients)
 	s.files = newDescriptorPool(cmp.Or(opts.MaxOpenFiles, defaultMaxOpenFiles()))
 	s.retentionChanged = make(chan struct{}, 1)

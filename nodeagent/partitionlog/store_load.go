@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -76,7 +77,7 @@ func (s *Store) meta(dir string) (*copyMeta, []dirFile, error) {
 	for _, f := range segs {
 		m.bytes.Add(f.size)
 	}
-	st, err := readState(s.fs, dir)
+	st, err := readState(s.reads, dir)
 	if err != nil {
 		m.damaged = err
 	} else {
@@ -92,7 +93,7 @@ func (s *Store) loadActive(ps *partitionState, dir string) error {
 		ps.view.active = &copyMeta{damaged: err, unlisted: true}
 		return nil
 	}
-	if m.damaged != nil && len(segs) == 0 && m.pending == nil {
+	if m.damaged != nil && !errors.Is(m.damaged, syscall.EIO) && len(segs) == 0 && m.pending == nil {
 		return nil // left over from an interrupted Create
 	}
 	ps.view.active = m

@@ -31,7 +31,7 @@ func (s *Store) OpenFile(p cluster.PartitionID, name string) (store.ReadFile, er
 	if f.segment == nil {
 		return nil, cluster.NotFound("partition %s has no file %q", p, name)
 	}
-	if f.file, err = s.fs.Open(l.path(name)); err == nil {
+	if f.file, err = s.reads.Open(l.path(name)); err == nil {
 		return f, nil
 	}
 	if !notExist(err) {
@@ -76,8 +76,13 @@ func (f *outboundFile) ReadAt(b []byte, off int64) (int, error) {
 	want := int(min(int64(len(b)), f.size-off))
 	n, err := f.file.ReadAt(b[:want], off)
 	if err != nil && err != io.EOF {
-		// The disk may recover, whereas recorded damage needs an operator. The scrub decides if the error persists.
+		// The disk may recover, whereas recorded damage needs an operator. Only an error that persists is damage.
 		f.segment.sent.Store(0)
+		if s := f.log.store; s.reads.RetryIfDue(s.life, f.log.path(f.segment.name)) {
+			if damage := f.verify(); damage != nil {
+				return 0, damage
+			}
+		}
 		f.log.reportIO(err)
 		return n, err
 	}

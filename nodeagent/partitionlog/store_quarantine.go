@@ -20,6 +20,7 @@ func (s *Store) quarantined(p cluster.PartitionID, id store.Identity) (dir strin
 	}
 	dir = s.quarantineDir(p, id)
 	files, _, err = readDir(s.fs, dir)
+	s.retryClosed(dir, files)
 	return dir, files, err
 }
 
@@ -41,13 +42,14 @@ func (s *Store) ReadQuarantined(
 		if i+1 < len(files) {
 			x.end = files[i+1].base
 		}
-		found, err := surveyor{fs: s.fs, onRecord: func(r store.Record) error {
+		needed := cluster.OffsetRange{From: from, To: unknownEnd}
+		found, err := s.surveyRetrying(context.Background(), x, needed, func(r store.Record) error {
 			if r.Offset < from || IsPlaceholder(r) {
 				return nil
 			}
 			r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
 			return fn(r)
-		}}.run(context.Background(), x)
+		})
 		if err != nil {
 			return err
 		}
@@ -68,7 +70,7 @@ func (s *Store) QuarantinedManifest(p cluster.PartitionID, id store.Identity) (s
 	if err != nil {
 		return store.Manifest{}, err
 	}
-	st, err := readState(s.fs, dir)
+	st, err := readState(s.reads, dir)
 	if err != nil {
 		return store.Manifest{}, corrupt(p, stateName, 0, "%v", err)
 	}
@@ -79,9 +81,9 @@ func (s *Store) QuarantinedManifest(p cluster.PartitionID, id store.Identity) (s
 	}
 	for i, f := range files {
 		path := s.fs.PathJoin(dir, f.name)
-		sc, err := scan(context.Background(), s.fs, path, f.base, f.size)
+		sc, err := scan(context.Background(), s.reads, path, f.base, f.size)
 		if err == nil && sc.chk.good < sc.size {
-			sc, err = scan(context.Background(), s.fs, path, f.base, sc.chk.good)
+			sc, err = scan(context.Background(), s.reads, path, f.base, sc.chk.good)
 		}
 		if err != nil {
 			return store.Manifest{}, fmt.Errorf("manifest of quarantined partition %s: %w", p, err)

@@ -26,7 +26,7 @@ func (s *Store) ScanCopy(
 		return fn(r)
 	}
 	return s.withClosedCopy(p, id, func(c closedCopy) error {
-		if st, err := readState(s.fs, c.dir); err == nil {
+		if st, err := readState(s.reads, c.dir); err == nil {
 			records.From = max(records.From, st.LogStart)
 			if err := c.checkComplete(s.fs, st); err != nil {
 				return err
@@ -36,7 +36,7 @@ func (s *Store) ScanCopy(
 			if x.end <= records.From || x.base >= records.To {
 				continue
 			}
-			if _, err := (surveyor{fs: s.fs, pace: s.opts.Pacer.Wait, onRecord: inRange}).run(ctx, x); err != nil {
+			if _, err := (surveyor{fs: s.reads, pace: s.opts.Pacer.Wait, onRecord: inRange}).run(ctx, x); err != nil {
 				return err
 			}
 		}

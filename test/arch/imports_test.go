@@ -48,6 +48,7 @@ var allowed = map[string][]string{
 	"internal/host/storedirs":  {"internal/host/atomicfile", "internal/cluster"},
 	"internal/host/hostclock":  {},
 	"internal/host/resync":     {},
+	"internal/host/blockread":  {},
 	"internal/host/textfile":   {},
 	"internal/host/subprocess": {},
 	"internal/host/users":      {"internal/host/subprocess"},
@@ -100,7 +101,7 @@ var allowed = map[string][]string{
 		"transfer/store", "internal/pacing", "internal/pacing/network", "internal/copies", planev1, nodev1, nodeRPC},
 	"nodeagent/partitionlog": {"internal/extension",
 		"internal/health", "internal/backoff", "internal/cluster", "internal/faults",
-		"internal/host/resync", "internal/pacing", "transfer/store"},
+		"internal/host/resync", "internal/host/blockread", "internal/pacing", "transfer/store"},
 	"internal/heapgoal":       {},
 	"internal/delta":          {},
 	"internal/host/machineid": {},
@@ -351,7 +352,7 @@ var owners = map[string][]string{
 	"go.etcd.io/etcd/server/v3": {"consensus/etcdraft"},
 	"go.etcd.io/etcd/client/v3": {"consensus/etcd"},
 	"github.com/cockroachdb/pebble": {"fsm", "internal/destroy", "internal/host/resync", "internal/host/diskspace",
-		"nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", program + "daemon"},
+		"internal/host/blockread", "nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", program + "daemon"},
 }
 
 // TestOnlyOwnersImportALibrary checks that only its owners import a library.
