@@ -195,7 +195,8 @@ func (c *Client) Data() nodev1connect.DataServiceClient { return c.data }
 // Groups lists, resets and deletes consumer groups.
 func (c *Client) Groups() nodev1connect.GroupServiceClient { return c.groups }
 
-// Logs peeks at, verifies and repairs partitions.
+// Logs peeks at, verifies and repairs partitions. A verification or repair may take any time, but fails once the owner
+// has been silent for twice Options.AttemptTimeout.
 func (c *Client) Logs() nodev1connect.LogServiceClient { return c.logs }
 
 // Followers restores a topic's lost records from a follower.
@@ -209,6 +210,9 @@ func (c *Client) askControllers(ctx context.Context, spec connect.Spec, req, res
 }
 
 func (c *Client) askAgents(ctx context.Context, spec connect.Spec, req, res proto.Message) error {
+	if readsPartition(req) {
+		return public(c.callWhileOwnerAnswers(ctx, spec, req, res))
+	}
 	p, ok := req.(*nodev1.ProduceRequest)
 	if !ok {
 		return public(c.agents.Call(ctx, spec, req, res))
@@ -242,10 +246,7 @@ func (c *Client) pickAgents(ctx context.Context, req proto.Message) ([]string, e
 
 // attemptTimeout bounds one attempt.
 func (c *Client) attemptTimeout(req proto.Message) time.Duration {
-	switch r := req.(type) {
-	case *nodev1.VerifyPartitionRequest, *nodev1.RepairPartitionRequest:
-		return max(c.opts.AttemptTimeout, time.Hour) // only the owner can answer, at the speed of its disk
-	case *nodev1.ConsumeRequest:
+	if r, ok := req.(*nodev1.ConsumeRequest); ok {
 		return c.opts.AttemptTimeout + max(r.GetWait().AsDuration(), 0)
 	}
 	return c.opts.AttemptTimeout
@@ -253,9 +254,5 @@ func (c *Client) attemptTimeout(req proto.Message) time.Duration {
 
 // refusedByOwner reports whether a refusal concerns the partition itself, so that no retry or other agent can help.
 func refusedByOwner(req proto.Message, reason planev1.ErrorReason) bool {
-	switch req.(type) {
-	case *nodev1.VerifyPartitionRequest, *nodev1.RepairPartitionRequest:
-		return reason == planev1.ErrorReason_ERROR_REASON_BLOCKED
-	}
-	return false
+	return readsPartition(req) && reason == planev1.ErrorReason_ERROR_REASON_BLOCKED
 }

@@ -47,16 +47,21 @@ func (c *Conns) newTransport(address string) *frames.Transport {
 func (c *Conns) Hangs(ctx context.Context, address string, timeout time.Duration) bool {
 	probe, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(probe, http.MethodHead, c.scheme+address+"/healthz", nil)
+	return !c.Answers(probe, address) && probe.Err() != nil && ctx.Err() == nil
+}
+
+// Answers reports whether an address responds to a health check before ctx ends. Any response counts as an answer.
+func (c *Conns) Answers(ctx context.Context, address string) bool {
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, c.scheme+address+"/healthz", nil)
 	if err != nil {
 		return false
 	}
 	res, err := c.http.Do(req)
 	if err != nil {
-		return probe.Err() != nil && ctx.Err() == nil
+		return false
 	}
 	_ = res.Body.Close() // it is empty
-	return false
+	return true
 }
 
 // CloseIdle closes the idle connections. Call it after a failure, because they may be dead without having reported an

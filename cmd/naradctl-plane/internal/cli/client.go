@@ -161,6 +161,13 @@ func callWithin[Q, R any](
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	return callUnbounded(ctx, a, method, req)
+}
+
+// callUnbounded is call without a timeout other than that of ctx.
+func callUnbounded[Q, R any](
+	ctx context.Context, a *app, method func(clients, context.Context, *Q) (*R, error), req *Q,
+) (*R, error) {
 	c, err := a.connect()
 	if err != nil {
 		return nil, err

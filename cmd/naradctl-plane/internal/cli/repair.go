@@ -2,32 +2,91 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"time"
 
+	"connectrpc.com/connect/v2"
 	"github.com/spf13/cobra"
 
+	"github.com/naradctl/naradctl-plane/client"
+	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// repairTimeout bounds a repair request unless --timeout is given. It rewrites whole segments.
-const repairTimeout = time.Hour
+// diskProgressInterval is how often a verification or repair updates its progress while the owner reads.
+const diskProgressInterval = 2 * time.Second
+
+// diskWork is a verification or repair. It runs at the speed of a disk that may take seconds for each failed read, so
+// it has no time limit unless --timeout is given.
+type diskWork struct {
+	*app
+	bar   *progress
+	began time.Time
+	// stage is the current step, and left the number of bytes that remain to be verified.
+	stage stage
+	left  int64
+}
+
+func (a *app) newDiskWork() *diskWork {
+	return &diskWork{app: a, bar: newProgress(a.stderr), began: time.Now()}
+}
+
+func (w *diskWork) show() {
+	s, elapsed := w.stage, time.Since(w.began).Round(time.Second).String()+" elapsed"
+	if s.figures != "" {
+		elapsed = ", " + elapsed
+	}
+	s.figures += elapsed
+	w.bar.step(w.left, s)
+}
+
+// callOwner makes one call of w, and shows the progress until it returns.
+func callOwner[Q, R any](
+	ctx context.Context, w *diskWork, method func(clients, context.Context, *Q) (*R, error), req *Q,
+) (*R, error) {
+	if _, err := w.connect(); err != nil { // it may print warnings, which must not interleave with the progress
+		return nil, err
+	}
+	waiting, stop := context.WithCancel(ctx)
+	var showing sync.WaitGroup
+	showing.Go(func() {
+		for backoff.Sleep(waiting, diskProgressInterval) {
+			w.show()
+		}
+	})
+	res, err := callUnbounded(ctx, w.app, method, req)
+	stop()
+	showing.Wait()
+	if unreachable, ok := errors.AsType[*client.UnreachableError](err); ok && ctx.Err() == context.DeadlineExceeded {
+		if n := len(unreachable.Attempts); n > 0 && unreachable.Party == "agent" &&
+			connect.CodeOf(unreachable.Attempts[n-1].Err) == connect.CodeDeadlineExceeded {
+			return nil, withCode(codeTimeout, fmt.Errorf("stopped %s after %s, before the agent at %s had finished; "+
+				"repeat the command without --timeout", w.stage.text, w.timeout, unreachable.Attempts[n-1].Address))
+		}
+	}
+	return res, err
+}
 
 func (a *app) verifyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "verify TOPIC/INDEX", SuggestFor: []string{"check", "scrub", "fsck"},
 		Short: "Check a partition's files for corruption",
 		Long: `Read every record of a partition from its owner's disk and check its checksum. The partition stays in
-service. If it is damaged, the command lists the files and offsets, and exits with code 1.
+service. If it is damaged, the command lists the files and offsets, and exits with code 1. Blocks that
+were unreadable are tried again. There is no time limit unless --timeout is given.
 
 Agents also do this in the background, at agent.scrub_rate.`,
 		Example: "  naradctl-plane cluster partition verify orders/3",
 		RunE: onPartition(func(cmd *cobra.Command, p *planev1.Partition) error {
-			m, err := a.verifyPartition(cmd.Context(), p)
+			ctx, cancel := a.limit(cmd.Context(), true)
+			defer cancel()
+			m, err := a.newDiskWork().verify(ctx, p)
 			if err != nil {
 				return err
 			}
@@ -50,14 +109,14 @@ Agents also do this in the background, at agent.scrub_rate.`,
 	return cmd
 }
 
-// verifyPartition verifies all parts of a partition and sums up the results.
-func (a *app) verifyPartition(ctx context.Context, p *planev1.Partition) (*nodev1.VerifyPartitionResponse, error) {
-	bar := newProgress(a.stderr)
-	defer bar.end()
+// verify verifies all parts of a partition and sums up the results.
+func (w *diskWork) verify(ctx context.Context, p *planev1.Partition) (*nodev1.VerifyPartitionResponse, error) {
+	defer w.bar.end()
+	w.stage = stage{text: "verifying " + partitionName(p)}
 	total := &nodev1.VerifyPartitionResponse{}
 	req := &nodev1.VerifyPartitionRequest{Topic: p.GetTopic(), Partition: p.GetIndex()}
 	for {
-		m, err := call(ctx, a, clients.VerifyPartition, req)
+		m, err := callOwner(ctx, w, clients.VerifyPartition, req)
 		if err != nil {
 			return nil, err
 		}
@@ -70,9 +129,19 @@ func (a *app) verifyPartition(ctx context.Context, p *planev1.Partition) (*nodev
 			return total, nil
 		}
 		done := min(total.Bytes, total.TotalBytes)
-		percent := fmt.Sprintf("%d%%", 100*done/max(total.TotalBytes, 1))
-		bar.step(int64(total.TotalBytes-done), stage{"verifying " + partitionName(p), percent})
+		w.left = int64(total.TotalBytes - done)
+		w.stage.figures = fmt.Sprintf("%d%%", 100*done/max(total.TotalBytes, 1))
+		w.show()
 	}
+}
+
+// repair makes one repair request.
+func (w *diskWork) repair(
+	ctx context.Context, step string, req *nodev1.RepairPartitionRequest,
+) (*nodev1.RepairPartitionResponse, error) {
+	defer w.bar.end()
+	w.stage = stage{text: step}
+	return callOwner(ctx, w, clients.RepairPartition, req)
 }
 
 func damageTable(w io.Writer, damage []*nodev1.FileDamage) {
@@ -130,7 +199,8 @@ func (a *app) repairCommand() *cobra.Command {
 Unreadable records are restored at their offsets from the copy that the last move's source still keeps,
 from the copy of a running move, from a topic that follows this one, or from the topic that this one
 follows. If some records cannot be restored, the command lists their offsets and changes nothing unless
---accept-loss is given. Lost offsets are not reused, and the damaged files are kept on the owner.`,
+--accept-loss is given. Lost offsets are not reused, and the damaged files are kept on the owner.
+There is no time limit unless --timeout is given.`,
 		Example: `  naradctl-plane cluster partition repair orders/3 --dry-run
   naradctl-plane cluster partition repair orders/3
   naradctl-plane cluster partition repair orders/3 --accept-loss`,
@@ -145,15 +215,14 @@ follows. If some records cannot be restored, the command lists their offsets and
 }
 
 func (r *partitionRepair) run(cmd *cobra.Command, p *planev1.Partition) error {
-	ctx, name := cmd.Context(), partitionName(p)
-	if _, err := r.verifyPartition(ctx, p); err != nil {
+	ctx, cancel := r.limit(cmd.Context(), true)
+	defer cancel()
+	work, name := r.newDiskWork(), partitionName(p)
+	if _, err := work.verify(ctx, p); err != nil {
 		return err
 	}
-	if !r.timeoutSet {
-		r.timeout = repairTimeout
-	}
 	req := &nodev1.RepairPartitionRequest{Topic: p.GetTopic(), Partition: p.GetIndex(), DryRun: true}
-	m, err := call(ctx, r.app, clients.RepairPartition, req)
+	m, err := work.repair(ctx, "planning the repair of "+name, req)
 	if err != nil {
 		return err
 	}
@@ -172,7 +241,7 @@ func (r *partitionRepair) run(cmd *cobra.Command, p *planev1.Partition) error {
 		}
 		req.DryRun = false
 		req.AcceptLoss, req.AcceptStateLoss = m.GetLost(), m.GetStateLost()
-		if m, err = call(ctx, r.app, clients.RepairPartition, req); err != nil {
+		if m, err = work.repair(ctx, "repairing "+name, req); err != nil {
 			return err
 		}
 	}
