@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -101,7 +103,16 @@ func (b *Backend) register(ctx context.Context) error {
 		}
 		conditions = []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(self), "=", mine.Kvs[0].ModRevision)}
 	}
+	running := slices.ContainsFunc(alive.Kvs, func(kv *mvccpb.KeyValue) bool {
+		return string(kv.Value) == fmt.Sprint(have.ID)
+	})
 	switch {
+	case running && have.StoreID == want.StoreID && have.Address != want.Address:
+		// A clone must not redirect the calls for the running original. The error is never fatal, because the key may
+		// be left from this controller's own run at an earlier address.
+		backoff.Sleep(ctx, time.Second) // a clone repeats this for as long as it runs
+		return fmt.Errorf("controller %s still runs at %s; if this is a clone of it, stop this one",
+			b.cfg.Name, have.Address)
 	case have.ID == 0 && want.ID == 0: // first registration: assign an ID
 		c.Controllers++
 		want.ID = c.Controllers
@@ -113,10 +124,8 @@ func (b *Backend) register(ctx context.Context) error {
 	default:
 		// The name is registered with another data directory. etcd has all of that directory's state, so an empty
 		// directory may take over the name once the other controller is down.
-		for _, kv := range alive.Kvs {
-			if string(kv.Value) == fmt.Sprint(have.ID) {
-				return b.taken(have)
-			}
+		if running {
+			return b.taken(have)
 		}
 		if b.dir.Cluster != "" {
 			return fatal("%w: controller %s is now registered with another data directory: "+
