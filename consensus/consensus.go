@@ -82,6 +82,19 @@ type Status struct {
 	Trouble []string
 	// Stalled means that this member has stopped writing or applying the log, so its state may be outdated.
 	Stalled bool
+	// Clones lists the running processes that may not vote, because they were started on a copy of a running member's
+	// data directory.
+	Clones []Clone
+}
+
+// Clone is a process that has the identity of a member, and is excluded from the cluster.
+type Clone struct {
+	// Name is the member's name, and Address is the host:port that the clone advertises.
+	Name, Address string
+	// Source is the IP address from which the clone connects, or empty if that is unknown.
+	Source string
+	// Self means that the clone is the process that reports this status.
+	Self bool
 }
 
 // IsLeader reports whether this member believes that it leads.

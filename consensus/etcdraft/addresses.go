@@ -1,6 +1,7 @@
 package etcdraft
 
 import (
+	"cmp"
 	"slices"
 
 	"go.uber.org/zap"
@@ -18,6 +19,14 @@ func (t *transport) address(m consensus.Member) string {
 		return a
 	}
 	return m.Address
+}
+
+// recordedAddress returns the address at which the cluster last knew a member. Callers must not hold t.mu.
+func (t *transport) recordedAddress(m consensus.Member) string {
+	if t.cfg.Locate == nil {
+		return m.Address
+	}
+	return cmp.Or(t.cfg.Locate(m.ID), m.Address)
 }
 
 // noteAnnounced records the address that a member announced.

@@ -109,7 +109,7 @@ func startBackend(n *Node, d *Driver) *Backend {
 	b.Run(b.log, func() error {
 		b.transport.close()
 		return errors.Join(b.driver.log.Close(), b.node.dir.lock.Close())
-	}, b.runLoop, b.runAppends, b.runApplies, b.runFlushes, b.runReads)
+	}, b.runLoop, b.runAppends, b.runApplies, b.runFlushes, b.runReads, b.runAnnouncements)
 	return b
 }
 
@@ -146,7 +146,8 @@ func (b *Backend) runLoop() error {
 	defer close(b.applies)
 	ticker := time.NewTicker(b.cfg.TickInterval)
 	defer ticker.Stop()
-	if ms := b.driver.members.Load(); len(ms.conf().GetVoters()) == 1 && ms.isVoter(b.self) {
+	ms := b.driver.members.Load()
+	if len(ms.conf().GetVoters()) == 1 && ms.isVoter(b.self) && !b.transport.displaced.Load() {
 		// A sole voter need not wait for an election timeout.
 		_ = b.driver.Campaign()
 	}
@@ -190,7 +191,8 @@ func (b *Backend) tick() {
 		}
 		return
 	}
-	if b.driver.Tick() {
+	// A displaced process ticks only until it has lost its leader, because a sole voter would elect itself.
+	if (b.loop.leaderID != 0 || !b.transport.displaced.Load()) && b.driver.Tick() {
 		b.transport.ping()
 	}
 	b.tickFollowing()
@@ -226,6 +228,7 @@ func (b *Backend) process() {
 		if !ok {
 			break
 		}
+		b.transport.publishLogEnd(b.driver)
 		b.transport.send(w.Messages)
 		if w.Append != nil {
 			b.append(w.Append)

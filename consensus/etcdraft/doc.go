@@ -30,6 +30,8 @@
 //   - Hung log or state machine: a leader transfers leadership to a healthy voter, and a follower campaigns only if no
 //     other member is elected.
 //   - Two processes in one directory: ErrInUse.
+//   - Two processes on copies of one directory: the peers keep the process that they follow while it answers. The other
+//     process marks its directory, and exchanges no Raft messages from then on.
 //   - Changed address: the member announces the new address on every outgoing stream.
 //   - Packet loss: if a peer acknowledges nothing within an election timeout, the connection and its queue are dropped
 //     and Raft retransmits.

@@ -91,7 +91,8 @@ type Driver struct {
 	members  atomic.Pointer[membership]
 	// termApplied is the term of the last applied entry that this process saw.
 	termApplied uint64
-	lastIndex   uint64
+	// lastIndex and lastTerm describe the log's last entry, which may not be written yet.
+	lastIndex, lastTerm uint64
 	// raftApplied is the applied index as known to raft. The log must not be compacted beyond this index.
 	raftApplied atomic.Uint64
 	// snapshotIndex is the index of the last snapshot that raft has accepted, which may not be installed yet.
@@ -125,6 +126,9 @@ func NewDriver(cfg DriverConfig) (*Driver, error) {
 		return nil, fmt.Errorf("read the log: %w", err)
 	}
 	d.lastIndex = last
+	if d.lastTerm, err = cfg.Log.Term(last); err != nil {
+		return nil, fmt.Errorf("read the log: %w", err)
+	}
 	d.raftApplied.Store(cfg.StateMachine.AppliedIndex())
 	d.rn, err = raft.NewRawNode(&raft.Config{
 		ID:                        uint64(cfg.ID),
@@ -284,10 +288,10 @@ func (d *Driver) takeWork() Work {
 	w := Work{Reads: rd.ReadStates, Soft: rd.SoftState}
 	if i := rd.Snapshot.GetMetadata().GetIndex(); i > 0 {
 		d.snapshotIndex.Store(i)
-		d.lastIndex = i
+		d.lastIndex, d.lastTerm = i, rd.Snapshot.GetMetadata().GetTerm()
 	}
 	if n := len(rd.Entries); n > 0 {
-		d.lastIndex = rd.Entries[n-1].GetIndex()
+		d.lastIndex, d.lastTerm = rd.Entries[n-1].GetIndex(), rd.Entries[n-1].GetTerm()
 	}
 	var voteRequests []*raftpb.Message
 	for _, m := range rd.Messages {

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"net/http"
+	"net/http/httptest"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
@@ -32,6 +34,13 @@ func (d *Driver) RaftVoters() []uint64 { return d.rn.Status().Config.Voters[0].S
 
 // UseLog directs the driver's writes to a wrapper of its log.
 func (d *Driver) UseLog(log LogStore) { d.log = log }
+
+// Defends reports whether the member behind a handler answers a probe with its claim.
+func Defends(h http.Handler) bool {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, pathIdentity, nil))
+	return claimIn(w.Header()).process != 0
+}
 
 // Receive delivers a peer's message.
 func (b *Backend) Receive(ctx context.Context, m *raftpb.Message) error {

@@ -22,6 +22,7 @@ func (t *transport) handler() http.Handler {
 	mux.HandleFunc("GET "+pathIdentity, t.serveIdentity)
 	mux.HandleFunc("GET "+pathStream, t.serveStream)
 	mux.HandleFunc("POST "+pathSnapshot, t.serveSnapshot)
+	mux.HandleFunc("POST "+pathClone, t.serveClone)
 	return mux
 }
 
@@ -42,6 +43,9 @@ func (t *transport) serveIdentity(w http.ResponseWriter, _ *http.Request) {
 	}
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set(headerMembers, t.knownAddresses())
+	if t.defends() {
+		w.Header().Set(headerClaim, t.ownClaim().encode())
+	}
 	_, _ = w.Write(raw) // the peer retries
 }
 
@@ -64,6 +68,8 @@ func (t *transport) reportedBootstrap() (boot *raftv1.Bootstrap, ok bool) {
 type refusal struct {
 	status int
 	text   string
+	// holder is the value of headerHolder, if the sender is a clone.
+	holder string
 }
 
 func refuse(status int, format string, args ...any) *refusal {
@@ -91,6 +97,8 @@ func (t *transport) check(env *raftv1.Envelope, address string) (*Backend, *refu
 		return nil, refuse(http.StatusConflict,
 			"controller %s is member %d, not %d; check that addresses lead to the right hosts",
 			t.cfg.Name, b.self, env.GetTo())
+	case t.displaced.Load():
+		return nil, refuse(http.StatusConflict, "this process is marked as a clone of controller %s", t.cfg.Name)
 	case t.mu.rolledBack:
 		return nil, refuse(http.StatusPreconditionFailed,
 			"controller %s runs on an older copy of its directory and is stopping", t.cfg.Name)
@@ -121,8 +129,20 @@ func (t *transport) check(env *raftv1.Envelope, address string) (*Backend, *refu
 	return b, nil
 }
 
+// checkRequest is check for the start of a request. It also decides whether this member follows the sending process.
+func (t *transport) checkRequest(env *raftv1.Envelope, h http.Header) (*Backend, *refusal) {
+	b, no := t.check(env, h.Get(headerAddress))
+	if no != nil {
+		return nil, no
+	}
+	return b, t.admit(consensus.ID(env.GetFrom()), claimIn(h), h.Get(headerAddress), false)
+}
+
 func (t *transport) refuseRequest(w http.ResponseWriter, env *raftv1.Envelope, r *refusal) {
 	t.log.Debug("messages refused", zap.Uint64("from", env.GetFrom()), zap.String("reason", r.text))
+	if r.holder != "" {
+		w.Header().Set(headerHolder, r.holder)
+	}
 	http.Error(w, r.text, r.status)
 }
 
@@ -145,7 +165,7 @@ func (t *transport) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	env := header.GetEnvelope()
-	b, no := t.check(env, r.Header.Get(headerAddress))
+	b, no := t.checkRequest(env, r.Header)
 	if no != nil {
 		t.refuseRequest(w, env, no)
 		return

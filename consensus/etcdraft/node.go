@@ -70,6 +70,9 @@ func (n *Node) Start(ctx context.Context, sm consensus.StateMachine) (*Backend, 
 		return nil, err
 	}
 	d, err := n.recover(meta, wl, sm)
+	if err == nil {
+		err = n.transport.checkClone(ctx, d)
+	}
 	if err != nil {
 		return nil, errors.Join(err, wl.Close())
 	}

@@ -86,6 +86,13 @@ func (p *peer) run() {
 
 // send writes first and any other queued messages, opening a stream if necessary.
 func (p *peer) send(first *raftpb.Message) error {
+	if p.t.displaced.Load() {
+		p.drop()
+		return errDisplaced
+	}
+	if p.stream != nil && !p.t.follows(p.member.ID, p.stream.process) {
+		p.drop()
+	}
 	if p.stream == nil {
 		places := p.t.candidateAddresses(p.member.ID)
 		if len(places) == 0 {
@@ -93,13 +100,17 @@ func (p *peer) send(first *raftpb.Message) error {
 		}
 		m := p.member
 		m.Address = places[p.turn%len(places)]
-		s, err := p.t.openStream(p.ctx, m)
+		s, err := p.t.connect(p.ctx, m)
 		if err != nil {
 			p.turn++
 			return fmt.Errorf("at %s: %w", m.Address, err)
 		}
 		p.turn, p.stream = 0, s
 		p.t.foundAt(m.ID, m.Address)
+		if p.t.displaced.Load() { // by another peer, while this stream was opening
+			p.drop()
+			return errDisplaced
+		}
 	}
 	n, err := p.collect(first)
 	if err == nil {
@@ -155,7 +166,11 @@ func (t *transport) checkResponse(m consensus.Member, resp *http.Response) error
 	case http.StatusPreconditionFailed:
 		_ = b.post(t.ctx, func() { b.loop.outdated[uint64(m.ID)] = true })
 	}
-	return fmt.Errorf("refused by peer: %s: %s", resp.Status, strings.TrimSpace(string(text)))
+	err = fmt.Errorf("refused by peer: %s: %s", resp.Status, strings.TrimSpace(string(text)))
+	if address := resp.Header.Get(headerHolder); address != "" && resp.StatusCode == http.StatusLocked {
+		return &heldError{err, address}
+	}
+	return err
 }
 
 // noteSendResult logs changes in the peer's reachability. After a failure it waits one tick and drops the queued
@@ -170,7 +185,7 @@ func (p *peer) noteSendResult(err error) {
 		return
 	}
 	p.failing = true
-	if time.Since(p.complained) > complainEvery {
+	if time.Since(p.complained) > complainEvery && !p.t.displaced.Load() {
 		p.complained = time.Now()
 		p.t.log.Warn("peer is unreachable; retrying", zap.String("peer", p.member.Name), zap.Error(err))
 	}

@@ -61,6 +61,9 @@ func (t *transport) sendSnapshot(id consensus.ID, m *raftpb.Message) {
 }
 
 func (t *transport) streamSnapshot(to consensus.Member, m *raftpb.Message) (err error) {
+	if t.displaced.Load() {
+		return errDisplaced
+	}
 	b := t.backend()
 	snap, err := b.sm.Snapshot()
 	if err != nil {
@@ -86,6 +89,7 @@ func (t *transport) streamSnapshot(to consensus.Member, m *raftpb.Message) (err 
 	}
 	req.Header.Set("Content-Type", contentType)
 	req.Header.Set(headerAddress, t.cfg.AdvertiseAddress)
+	req.Header.Set(headerClaim, t.ownClaim().encode())
 	t.log.Info("sending a snapshot", zap.String("peer", to.Name), zap.Uint64("index", snap.Index()))
 	resp, err := t.client.Do(req)
 	if err != nil {

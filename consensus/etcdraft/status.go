@@ -54,7 +54,7 @@ func (b *Backend) snapshotStatus() consensus.Status {
 	st := b.driver.Status()
 	s := consensus.Status{
 		Self: b.self, Leader: consensus.ID(st.Lead), Term: st.GetTerm(), CommitIndex: st.GetCommit(),
-		Stalled: b.driver.stalled(),
+		Stalled: b.driver.stalled(), Clones: b.transport.clones(),
 	}
 	progress := b.driver.progress()
 	leads := b.driver.leads()

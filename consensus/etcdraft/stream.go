@@ -41,6 +41,8 @@ type outStream struct {
 	conn    io.ReadWriteCloser
 	cancel  context.CancelFunc
 	timeout time.Duration
+	// process identifies the receiving process. It is zero for an older release.
+	process uint64
 	// ended is closed when the stream has ended. mu.err then holds the cause.
 	ended chan struct{}
 
@@ -55,23 +57,43 @@ type outStream struct {
 
 var errSilent = errors.New("the peer accepts no messages")
 
-// openStream opens a stream to a member. checkResponse interprets a refusal.
-func (t *transport) openStream(ctx context.Context, m consensus.Member) (*outStream, error) {
+// request returns a request to m without a body, whose headers identify this member and its process.
+func (t *transport) request(ctx context.Context, method, path string, m consensus.Member) (*http.Request, error) {
 	raw, err := proto.Marshal(t.envelope(t.backend(), m))
 	if err != nil {
 		return nil, fmt.Errorf("encode the envelope: %w", err)
 	}
+	req, err := http.NewRequestWithContext(ctx, method, t.url(m.Address, path), nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set(headerEnvelope, base64.StdEncoding.EncodeToString(raw))
+	req.Header.Set(headerAddress, t.cfg.AdvertiseAddress)
+	req.Header.Set(headerClaim, t.ownClaim().encode())
+	return req, nil
+}
+
+// envelopeIn decodes the envelope in a request's header.
+func envelopeIn(h http.Header) (*raftv1.Envelope, error) {
+	raw, err := base64.StdEncoding.DecodeString(h.Get(headerEnvelope))
+	if err != nil {
+		return nil, err
+	}
+	env := &raftv1.Envelope{}
+	return env, proto.Unmarshal(raw, env)
+}
+
+// openStream opens a stream to a member. checkResponse interprets a refusal.
+func (t *transport) openStream(ctx context.Context, m consensus.Member) (*outStream, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	limit := time.AfterFunc(t.cfg.electionTimeout(), cancel)
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, t.url(m.Address, pathStream), nil)
+	req, err := t.request(ctx, http.MethodGet, pathStream, m)
 	if err != nil {
 		cancel()
 		return nil, fmt.Errorf("open a stream: %w", err)
 	}
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", streamProtocol)
-	req.Header.Set(headerEnvelope, base64.StdEncoding.EncodeToString(raw))
-	req.Header.Set(headerAddress, t.cfg.AdvertiseAddress)
 	resp, err := t.client.Do(req)
 	if err != nil {
 		cancel()
@@ -90,7 +112,16 @@ func (t *transport) openStream(ctx context.Context, m consensus.Member) (*outStr
 		cancel()
 		return nil, errors.Join(ctx.Err(), conn.Close())
 	}
-	s := &outStream{conn: conn, cancel: cancel, timeout: t.cfg.electionTimeout(), ended: make(chan struct{})}
+	receiver := claimIn(resp.Header)
+	if no := t.admit(m.ID, receiver, m.Address, true); no != nil {
+		cancel()
+		return nil, errors.Join(errors.New(no.text), conn.Close())
+	}
+	t.noteStream()
+	s := &outStream{
+		conn: conn, cancel: cancel, timeout: t.cfg.electionTimeout(), process: receiver.process,
+		ended: make(chan struct{}),
+	}
 	s.mu.silence = time.AfterFunc(time.Hour, func() { s.fail(errSilent) })
 	s.mu.silence.Stop()
 	t.wg.Go(s.count)
@@ -175,17 +206,13 @@ func appendFrame(b []byte, m *raftpb.Message) ([]byte, error) {
 
 // serveStream checks the envelope, upgrades the connection and delivers messages until either side closes it.
 func (t *transport) serveStream(w http.ResponseWriter, r *http.Request) {
-	env := &raftv1.Envelope{}
-	raw, err := base64.StdEncoding.DecodeString(r.Header.Get(headerEnvelope))
-	if err == nil {
-		err = proto.Unmarshal(raw, env)
-	}
+	env, err := envelopeIn(r.Header)
 	if err != nil || r.Header.Get("Upgrade") != streamProtocol {
 		http.Error(w, fmt.Sprintf("this path requires streams of %s with an envelope: %v", streamProtocol, err),
 			http.StatusBadRequest)
 		return
 	}
-	b, no := t.check(env, r.Header.Get(headerAddress))
+	b, no := t.checkRequest(env, r.Header)
 	if no != nil {
 		t.refuseRequest(w, env, no)
 		return
@@ -196,7 +223,7 @@ func (t *transport) serveStream(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	in := &inbound{conn: conn}
+	in := &inbound{conn: conn, process: claimIn(r.Header).process}
 	if !t.keep(in) {
 		_ = conn.Close()
 		return
@@ -204,8 +231,9 @@ func (t *transport) serveStream(w http.ResponseWriter, r *http.Request) {
 	defer t.release(in)
 	err = conn.SetDeadline(time.Time{})
 	if err == nil {
-		_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n",
-			streamProtocol)
+		_, err = fmt.Fprintf(conn,
+			"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n%s: %s\r\n\r\n",
+			streamProtocol, headerClaim, t.ownClaim().encode())
 	}
 	if err == nil {
 		err = t.receive(b, in, rw.Reader, env, r.Header.Get(headerAddress))
@@ -230,6 +258,10 @@ func (t *transport) receive(b *Backend, in *inbound, from *bufio.Reader, env *ra
 		if _, no := t.check(env, address); no != nil {
 			return errors.New(no.text) // the sender gets the reason when it reconnects
 		}
+		if !t.countBatch(consensus.ID(env.GetFrom()), in.process) {
+			return errors.New("another process has replaced the sender")
+		}
+		t.noteStream()
 		for _, m := range ms {
 			if err := addressed(m, env); err != nil {
 				return err
@@ -269,7 +301,9 @@ func (t *transport) release(in *inbound) {
 // inbound is a receiver's end.
 type inbound struct {
 	conn io.ReadWriteCloser
-	mu   struct {
+	// process identifies the sending process. It is zero for an older release.
+	process uint64
+	mu      struct {
 		sync.Mutex
 		taken uint64
 	}

@@ -3,10 +3,13 @@ package etcdraft
 import (
 	"context"
 	"maps"
+	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
@@ -19,6 +22,7 @@ const (
 	pathStream   = "/raft/v1/stream"
 	pathSnapshot = "/raft/v1/snapshot"
 	pathIdentity = "/raft/v1/identity"
+	pathClone    = "/raft/v1/clone"
 	// headerAddress carries the sender's address, for a receiver that does not know the sender yet.
 	headerAddress = "Naradplane-Raft-Address"
 	contentType   = "application/x-protobuf"
@@ -32,6 +36,12 @@ type transport struct {
 	log    *zap.Logger
 	client *http.Client
 	spool  *spool
+
+	// process and logEnd are parts of this process's claim.
+	process uint64
+	logEnd  atomic.Pointer[logEnd]
+	// displaced is set once this process is known to be a clone. unmarked is set while writing cloneFile fails.
+	displaced, unmarked atomic.Bool
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -55,6 +65,13 @@ type transport struct {
 		// hints holds the answers of the latest locateMembers, which is running if locating is set.
 		hints    []url.Values
 		locating bool
+		followed map[consensus.ID]followedProcess
+		// firstStream is when this process first had a stream with a peer. yielding counts the refusals as a clone that
+		// are being confirmed.
+		firstStream time.Time
+		yielding    int
+		// clones holds the time of each displaced process's last announcement.
+		clones map[consensus.Clone]time.Time
 	}
 }
 
@@ -71,6 +88,9 @@ func newTransport(cfg Config, dir *dataDir, log *zap.Logger) *transport {
 	t.mu.peers = map[consensus.ID]*peer{}
 	t.mu.snapshots = map[consensus.ID]bool{}
 	t.mu.inbound = map[*inbound]bool{}
+	t.mu.followed, t.mu.clones = map[consensus.ID]followedProcess{}, map[consensus.Clone]time.Time{}
+	t.process = rand.Uint64() | 1 // never zero
+	t.logEnd.Store(&logEnd{})
 	return t
 }
 
@@ -116,6 +136,7 @@ func (t *transport) membersChanged(ms *membership) {
 		delete(t.mu.book, id)
 		delete(t.mu.moved, id)
 		delete(t.mu.announced, id)
+		delete(t.mu.followed, id)
 	}
 	for id, p := range t.mu.peers {
 		// Drop a peer whose provisional record differs from the log's, so that it is redialled.

@@ -336,7 +336,7 @@ func (x *restore) retireSurvivors(ctx context.Context) error {
 // controllerFiles lists a controller's entries in its data directory. Others are never moved or deleted, because the
 // directory may be a mount point that other programs use too.
 const controllerFiles = "state state.restoring wal wal.new wal.new.tmp wal.tmp incoming-snapshot older-copy " +
-	"log-created bootstrap etcd-checkpoint etcd-member store-id .health-probe LOCK"
+	"clone log-created bootstrap etcd-checkpoint etcd-member store-id .health-probe LOCK"
 
 // setAsideScript moves the controller's entries from $dir into a new sibling, whose name it prints. The directory
 // stays, because it may be a mount point or be named in the unit.
