@@ -13,6 +13,7 @@ const (
 	causeControllerUnreachable Cause = "controller_unreachable"
 	causeControllerUnhealthy   Cause = "controller_unhealthy"
 	causeControllerRolledBack  Cause = "controller_rolled_back"
+	causeControllerConflict    Cause = "controller_conflict"
 	causeStateRolledBack       Cause = "state_rolled_back"
 	causeControllersMissing    Cause = "controllers_missing"
 	causeControllerEmpty       Cause = "controller_empty"

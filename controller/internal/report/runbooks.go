@@ -123,6 +123,7 @@ var manual = map[Cause]struct {
 	causeControllerUnhealthy:   {pageLostController, toChanges},
 	causeQuorumAtRisk:          {"docs/operations.md#add-a-controller", toChanges},
 	causeControllerRolledBack:  {pageRolledBack + "#one-controller-of-several", toChanges},
+	causeControllerConflict:    {"docs/runbooks/cloned-host.md#a-controller-was-cloned", toChanges},
 	causeStateRolledBack:       {pageRolledBack + "#the-only-controller-or-a-majority", toData},
 	causeControllerEmpty:       {pageRestore, toData},
 	causeControllersMissing:    {pageRestore, toChanges},

@@ -3,9 +3,11 @@ package report
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 )
 
@@ -28,4 +30,38 @@ func (s status) checkConflicts() {
 		f := s.add(degraded, causeNodeConflict, cmdline.None, "%s; %s; %s", cause, kept, step)
 		s.explain(f, brief{cause: cause + "; " + kept, step: step, manual: true})
 	}
+}
+
+// checkClonedControllers reports the processes that may not vote because they run on a copy of a member's directory.
+func (s status) checkClonedControllers() {
+	const step = "stop and disable the clone, and keep the other controller running"
+	for _, c := range s.Consensus.Clones {
+		where := "advertises " + c.Address
+		if host, _ := splitAddress(c.Address); c.Source != "" && c.Source != host {
+			where += " and connects from " + c.Source
+		}
+		cause := fmt.Sprintf("controller %s was started on two copies of its data directory: the process that %s "+
+			"is marked as a clone, and does not vote", c.Name, where)
+		next := disableCloneCommand(s.Consensus, c)
+		f := s.add(degraded, causeControllerConflict, next, "%s; %s", cause, step)
+		s.explain(f, brief{cause: cause, step: step, manual: next == cmdline.None})
+	}
+}
+
+// disableCloneCommand returns the command that stops a clone permanently. There is none if the clone advertises the
+// host of a member, because the command could stop that member instead.
+func disableCloneCommand(st consensus.Status, c consensus.Clone) cmdline.Command {
+	host, _ := splitAddress(c.Address)
+	if isLocal(c.Address) || slices.ContainsFunc(st.Members, func(m consensus.MemberStatus) bool {
+		other, _ := splitAddress(m.Address)
+		return other == host
+	}) {
+		return cmdline.None
+	}
+	return onHost(c.Address, cmdline.New("systemctl", "disable", "--now", "naradctl-plane-controller"))
+}
+
+// isClone reports whether the controller that has made st is marked as a clone.
+func isClone(st consensus.Status) bool {
+	return slices.ContainsFunc(st.Clones, func(c consensus.Clone) bool { return c.Self })
 }

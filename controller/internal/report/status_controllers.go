@@ -25,6 +25,7 @@ func (s status) checkControllers() {
 			s.out.Voters++
 		}
 	}
+	s.checkClonedControllers()
 	if !s.Leading {
 		return
 	}
@@ -140,6 +141,10 @@ func (s status) addNoLeader() {
 	if s.Consensus.Keeper != "" {
 		next, remedy = cmdline.None, "they need "+s.Consensus.Keeper
 	}
+	if isClone(s.Consensus) {
+		s.add(leaderless, causeNoLeader, cmdline.None, "no leader is known%s", NoLeaderDetail(s.Consensus))
+		return
+	}
 	detail := NoLeaderDetail(s.Consensus)
 	b := brief{cause: "nothing can change or move: the controllers have no leader" + detail}
 	if next == cmdline.None {
@@ -165,6 +170,9 @@ func (s status) addNoLeader() {
 func NoLeaderDetail(st consensus.Status) string {
 	if st.Keeper != "" {
 		return strings.Join(append([]string{""}, st.Trouble...), "; ")
+	}
+	if isClone(st) {
+		return "; the controller that has answered is marked as a clone, so ask another one"
 	}
 	var out []string
 	for _, m := range inactiveVoters(st) {

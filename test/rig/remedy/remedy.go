@@ -33,6 +33,7 @@ var Exceptions = []Exception{
 	{"state_rolled_back", "", "cluster snapshot save", "it is the first step of the finding's restore"},
 	{"ca_expiry", "intermediate CA", "", "only its issuer can renew it, with the tools of that PKI"},
 	{"node_conflict", "", "", "only the operator knows which host is the clone, and whether its data is needed"},
+	{"controller_conflict", "", "", "the clone advertises a member's host, so a command could stop that member"},
 	{"unreachable", "", "", "the fault is in the network, a certificate or a configuration file"},
 	{"disk_stalled disk_error", "", "cluster decommission",
 		"the device needs repair, and a drain cannot run before that; the dry run shows what replacing it takes"},
@@ -78,8 +79,8 @@ var Exceptions = []Exception{
 }
 
 // changing matches the commands that change the cluster or a host. Any other command counts as informative.
-var changing = regexp.MustCompile(`^(ssh \S+ '?)?(systemctl (start|stop|restart|enable) |kill |umount |timedatectl ` +
-	`set-ntp |naradctl-plane (` +
+var changing = regexp.MustCompile(`^(ssh \S+ '?)?(systemctl (start|stop|restart|enable|disable) |kill |umount |` +
+	`timedatectl set-ntp |naradctl-plane (` +
 	`agent --|controller --|tls (init|issue) |store (adopt|replace|release|restart) |topic (update|fill|delete) |` +
 	`setup |cluster (` +
 	`decommission |settings set |rebalance resume|maintenance (start|stop) |controllers remove |` +
