@@ -165,7 +165,11 @@ func (st *state) replacePartition(c *storagev1.ReplacePartition, a cluster.Assig
 		return refused(cluster.Errorf(cluster.ReasonStaleIncarnation, "node %s has incarnation %d, not %d",
 			a.Owner, owner.Incarnation, c.GetIncarnation()))
 	}
-	if err := cmp.Or(st.checkReceiver(to), st.checkNodeStore(to, store, ""),
+	unfit := st.checkReceiver(to)
+	if to == a.Owner && !a.Unconfirmed && owner.Status == cluster.NodeAlive && st.has(feature.ReplaceOnLeavingOwner) {
+		unfit = nil // the owner gains no partition, and may need the replacement to hand this one off
+	}
+	if err := cmp.Or(unfit, st.checkNodeStore(to, store, ""),
 		st.topics[p.Topic].CheckSupport(st.nodes[to])); err != nil {
 		return refused(err)
 	}

@@ -145,4 +145,6 @@ const (
 	ReplacedFilesEvents Cluster = 10
 	// DecommissionInMaintenance lets an operator decommission a node that is in maintenance or evacuated.
 	DecommissionInMaintenance Cluster = 10
+	// ReplaceOnLeavingOwner lets an owner that is draining or in maintenance replace its own copy of a partition.
+	ReplaceOnLeavingOwner Cluster = 10
 )

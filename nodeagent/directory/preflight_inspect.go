@@ -10,11 +10,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/internal/host/hostcmd"
@@ -337,6 +339,34 @@ func enabledAtBoot(unit string) bool {
 	return false
 }
 
+// checkServiceStopped returns nil if the service of an open copy is verifiably stopped, so that dir may replace the
+// copy. The copy's state may lag behind an operator who has just stopped or started the service.
+func (s *Store) checkServiceStopped(ps *partitionState, r record, dir string) error {
+	if ps.opMu.TryLock() { // a start or a freeze may hold the lock for minutes
+		s.integrity.refresh(ps)
+		exited := s.supervisor.noteExit(ps, time.Now().Add(searchTime))
+		ps.opMu.Unlock()
+		if exited {
+			s.opts.Ended(ps.p, false)
+		}
+	}
+	at := ps.files(r)
+	if !ps.down() {
+		return cluster.Blocked("", "%s is served here from %s and needs no replacement; to replace it anyway, first "+
+			"run %q, and stop its service", r.Name, at.current(),
+			cmdline.MaintenanceStart.With(s.opts.nodeName())).WithRemedy(cluster.SeeMessage)
+	}
+	if dir == at.data {
+		return nil // a server that runs there already has the replacement's files
+	}
+	// If the processes cannot be seen, the recorded exit decides.
+	if servers, _ := s.finder.find(at.current(), ownServer); len(servers) > 0 {
+		return cluster.Blocked("", "%s still runs on the files of %s in %s: stop it, and repeat the command",
+			servers[0], r.Name, at.current()).WithRemedy(cluster.SeeMessage)
+	}
+	return nil
+}
+
 // checkReplaceable returns nil if dir may replace an open copy: its service is down, dir is a retained copy or a backup
 // for an external driver, or the files are lost and no service has their data in memory.
 func (s *Store) checkReplaceable(ps *partitionState, r record, dir string) error {
@@ -345,7 +375,10 @@ func (s *Store) checkReplaceable(ps *partitionState, r record, dir string) error
 	})
 	switch {
 	// A retained copy often shows only after an empty directory or an older backup has become the partition.
-	case !lost && (ps.down() || s.retainedAt(r.Name, dir) != nil && dir != ps.files(r).away):
+	case !lost && s.retainedAt(r.Name, dir) != nil && dir != ps.files(r).away:
+	case !lost && s.opts.Starts:
+		return s.checkServiceStopped(ps, r, dir)
+	case !lost && ps.down():
 	case !s.opts.Starts && dir == r.Adopted && dir != "" && !s.integrity.sameFiles(ps, r):
 		// The backup has taken the place of the files that the driver still has open.
 	case !lost && !s.opts.Starts && dir != "" && !s.cameFrom(r, dir):

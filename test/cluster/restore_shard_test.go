@@ -52,7 +52,7 @@ func TestRunbookRestoreShard(t *testing.T) {
 	e.wants(3, "the backup is in use", a.replace(tuesday, "--yes")...)
 	e.must(unfinished.Close())
 	e.does("cluster", "maintenance", "start", "agent-1")
-	e.wants(3, "maintenance stop agent-1", a.replace(tuesday, "--yes")...)
+	e.wants(0, "maintenance stop agent-1", a.replace(tuesday, "--dry-run")...)
 	e.does("cluster", "maintenance", "stop", "agent-1")
 	if n := a.interruptions.Load(); n != 1 {
 		t.Errorf("shards were closed %d times for one restore", n)

@@ -13,6 +13,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/feature"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	nodev1 "github.com/naradctl/naradctl-plane/proto/naradnode/v1"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -96,13 +97,15 @@ func (s *DirectoryService) examineBackup(
 	onOwner := n.ID == a.Owner && !req.GetFresh() && !s.ignoresReadOnly(n)
 	found, err = s.inspectBackup(ctx, n, t, req, readOnly || onOwner)
 	switch {
+	case health.RemedyOf(err).Action == cluster.SeeMessage:
+		return nil, a, err
 	case onOwner && !store.Imports && a.Opened && cluster.ReasonOf(err) == cluster.ReasonBlocked:
 		return nil, a, cluster.Blocked("", "%v; replacing a served shard needs an external driver, and an agent of "+
 			"version 0.9 or later", err)
 	case err != nil || !onOwner:
 		return found, a, err
 	case found.GetCheckCloses():
-		if err = checkMayClose(n, a, cluster.FormatPartition(t.Name, req.GetIndex())); err == nil && !readOnly {
+		if err = s.checkMayClose(n, a, cluster.FormatPartition(t.Name, req.GetIndex())); err == nil && !readOnly {
 			a, err = s.checkWhileClosed(ctx, n, t, a, req)
 		}
 	case !readOnly:
@@ -127,11 +130,12 @@ func (s *DirectoryService) backupChanged(
 }
 
 // checkMayClose refuses to interrupt a shard that its owner n could then neither replace nor reopen.
-func checkMayClose(n cluster.Node, a cluster.Assignment, name string) error {
+func (s *DirectoryService) checkMayClose(n cluster.Node, a cluster.Assignment, name string) error {
 	switch {
 	case a.Unconfirmed:
 		return cluster.Blocked("", "%s has no confirmed owner since the controllers were restored: wait until all "+
 			"nodes have reported, or first run %q", name, cmdline.PartitionAdopt.With(name, "--from", n.ID))
+	case s.has(feature.ReplaceOnLeavingOwner):
 	case n.Maintenance || n.Evacuating:
 		return cluster.Blocked("", "node %s is in maintenance: first run %q", n.ID, cmdline.MaintenanceStop.With(n.ID))
 	case n.Draining:

@@ -19,8 +19,8 @@ import (
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
-// ReplacePartition replaces a store's lost partition with a restored backup, a move's standby or an empty one. With an
-// external driver, a backup on the owner can also replace a served shard.
+// ReplacePartition replaces a store's lost partition with a restored backup, a move's standby or an empty one. A backup
+// on the owner can also replace a stopped service, or a served shard of an external driver.
 //
 // Errors: ReasonNotFound; ReasonInvalid for a log partition or an unsuitable directory; ReasonBlocked, with nothing
 // changed, if the owner is alive or still serves the partition, or the request is not confirmed; ReasonStaleEpoch if
@@ -93,6 +93,7 @@ func (s *DirectoryService) ReplacePartition(
 		res.Revision = a.Fresh // an earlier request did this; its response may have been lost
 		return res, nil
 	}
+	resumption := resumptionNotes(name, a, to)
 	var found *nodev1.InspectDirectoryResponse
 	if req.GetStandby() {
 		found, err = s.findStandby(ctx, to, t, a, req)
@@ -121,6 +122,7 @@ func (s *DirectoryService) ReplacePartition(
 	if why := noDestinationReason(nodes, to, t); why != "" {
 		res.Hindrances = append(res.Hindrances, why)
 	}
+	res.Hindrances = append(res.Hindrances, resumption...)
 	switch {
 	case req.GetDryRun():
 		return res, nil
@@ -146,6 +148,23 @@ func (s *DirectoryService) ReplacePartition(
 		zap.String("node", string(by)), zap.String("directory", dir), zap.Uint64("revision", uint64(r.Revision)))
 	res.Revision = uint64(r.Revision)
 	return res, nil
+}
+
+// resumptionNotes returns the commands that let a partition move again after a replacement on its owner n. A drain
+// starts its next move automatically.
+func resumptionNotes(name string, a cluster.Assignment, n cluster.Node) (notes []string) {
+	if n.ID != a.Owner || n.Draining {
+		return nil
+	}
+	if n.Maintenance {
+		notes = append(notes, fmt.Sprintf("%s cannot move until the maintenance of %s ends: %s", name, n.ID,
+			cmdline.MaintenanceStop.With(n.ID)))
+	}
+	if a.Moving() && a.Origin() == cluster.ByOperator {
+		notes = append(notes, fmt.Sprintf("the replacement cancels the move to %s; to start it again: %s", a.Target,
+			cmdline.MoveStart.With(name, "--to", a.Target)))
+	}
+	return notes
 }
 
 // findStandby asks a node for its standby of a partition's current copy.

@@ -39,9 +39,9 @@ could accept writes. Keep that host off, or its agent disabled, until it can rea
 isolated agent starts its services. Once that agent learns of the replacement, it stops the service and
 quarantines the copy until you discard it.
 
-The command also restores a backup on a live owner whose copy is lost or cannot be opened. With a built-in
-or exec driver, a served copy can be replaced only by one that "cluster partition copies" lists on the
-owner. The replaced copy is kept.
+The command also serves a backup or rescued files on a live owner, even if that node is draining or in
+maintenance. The replaced copy is kept. With a built-in or exec driver, the service must be stopped, unless
+the directory is one that "cluster partition copies" lists on the owner.
 
 With an external driver, any backup on the owner can replace a served shard. After the confirmation, the
 shard is closed while the driver checks the backup, and a move of the shard is cancelled. The shard
