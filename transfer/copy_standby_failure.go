@@ -54,7 +54,7 @@ func (s *standby) classify(ctx context.Context, err error) error {
 // releaseHaltedStandby closes the streams of a standby whose move has halted. The source then undoes its preparation as
 // for any silent destination, and retains nothing more for it.
 func (r *run) releaseHaltedStandby() {
-	if s, ok := r.copier.(*standby); ok && r.st.StandbyCause != "" {
+	if s, ok := r.copier.(*standby); ok && (r.st.StandbyCause != "" || r.st.Remedy.Action == cluster.RescueFiles) {
 		r.copier = nil
 		s.tunnel.close()
 	}

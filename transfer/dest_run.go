@@ -244,12 +244,18 @@ func (r *run) input(ctx context.Context, e move.Event) {
 	}
 }
 
-// lastError returns a state's error, with the command that resumes a halted move.
+// lastError returns a state's error, with the commands that lead out of a halt.
 func (in *inbound) lastError(st move.State) string {
-	if st.Remedy.Action != cluster.RetryMove {
-		return st.LastError
+	switch st.Remedy.Action {
+	case cluster.RetryMove:
+		return fmt.Sprintf("%s: fix the cause and run %q", st.LastError, cmdline.MoveRetry.With(in.name()))
+	case cluster.RescueFiles:
+		return fmt.Sprintf("%s: if the file is readable again, run %q; otherwise run %q, stop the service, copy its "+
+			"files to a healthy disk with ddrescue, and run %q", st.LastError, cmdline.MoveRetry.With(in.name()),
+			cmdline.MaintenanceStart.With(in.sourceID),
+			cmdline.StoreReplace.With(in.name(), "--node", in.sourceID, "--dir", "DIRECTORY"))
 	}
-	return fmt.Sprintf("%s: fix the cause and run %q", st.LastError, cmdline.MoveRetry.With(in.name()))
+	return st.LastError
 }
 
 func (r *run) logStep(ctx context.Context, before move.State, e move.Event) {
@@ -482,7 +488,7 @@ func (r *run) failure(phase move.Phase, err error) move.Failed {
 		f.Blocked, f.Message, f.Remedy = true, r.diskFullMessage(err), cluster.Remedy{Action: cluster.FreeSpace}
 	case errors.Is(err, errNoSpace):
 		f.Blocked, f.Remedy = true, cluster.Remedy{Action: cluster.FreeSpace}
-	case errors.Is(err, errPreflight):
+	case errors.Is(err, errPreflight), isUnreadable(err):
 		f.Blocked = true
 	case cluster.ReasonOf(err) == cluster.ReasonMoveMismatch:
 		f.Hint = true

@@ -356,7 +356,7 @@ func (e *statusError) Error() string { return fmt.Sprintf("HTTP %d: %s", e.code,
 // permanent reports whether retrying with the same manifest would fail in the same way.
 func permanent(err error) bool {
 	var s *statusError
-	return errors.Is(err, errGone) || (errors.As(err, &s) && s.code >= 400 && s.code < 500)
+	return errors.Is(err, errGone) || isUnreadable(err) || (errors.As(err, &s) && s.code >= 400 && s.code < 500)
 }
 
 // queue passes a piece to the writing goroutine.
@@ -405,11 +405,11 @@ func (r *round) fetchRange(ctx context.Context, f store.File, at *int64, end int
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusPartialContent {
-		text, _ := io.ReadAll(io.LimitReader(res.Body, 200))
+		err := responseError(res)
 		if res.StatusCode == http.StatusNotFound {
 			return errGone
 		}
-		return &statusError{res.StatusCode, string(text)}
+		return err
 	}
 	body := &arrivingBody{in: res.Body, meter: r.meter}
 	for *at < end {

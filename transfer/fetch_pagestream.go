@@ -263,8 +263,7 @@ func (c *fileCopy) openPageStream(w *requestWatch, request []byte, contents bool
 	}
 	if res.StatusCode != http.StatusOK {
 		defer res.Body.Close()
-		text, _ := io.ReadAll(io.LimitReader(res.Body, 400))
-		return nil, &statusError{res.StatusCode, string(bytes.TrimSpace(text))}
+		return nil, responseError(res)
 	}
 	return res.Body, nil
 }

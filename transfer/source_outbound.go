@@ -37,9 +37,11 @@ type outbound struct {
 	step     handoff.State
 	waiters  []*inbox // pending PrepareHandoff calls; each gets a PrepareHandoffResponse or an error
 	manifest store.Manifest
-	base     uint64 // checksum of the manifest that the latest waiter has
-	wakeAt   time.Duration
-	busy     bool
+	// unreadable means that the latest freeze has failed to read a file.
+	unreadable bool
+	base       uint64 // checksum of the manifest that the latest waiter has
+	wakeAt     time.Duration
+	busy       bool
 	// workName names the work in flight. crashed is the error that the Observe hook returned.
 	workName string
 	crashed  error
@@ -269,6 +271,9 @@ func (o *outbound) perform(ctx context.Context, e handoff.Effect) {
 		refusal := cluster.Errorf(reason, "no handoff: %s", e.Message)
 		if e.FreezeFailed {
 			refusal.Field = freezeField
+			if o.unreadable {
+				refusal.Remedy.Action = cluster.CheckSourceDisk
+			}
 		}
 		o.answer(refusal)
 	case handoff.Wait:
@@ -303,7 +308,7 @@ func (o *outbound) nameOf(e handoff.Effect) string {
 }
 
 // work performs the I/O of the current phase. An error means a failure or an unknown outcome. Of loop's fields, work
-// writes only manifest, which loop reads only after receiving the result.
+// writes only manifest and unreadable, which loop reads only after receiving the result.
 func (o *outbound) work(ctx context.Context, st handoff.State) (handoff.Event, error) {
 	switch st.Phase {
 	case handoff.Granting:
@@ -350,6 +355,7 @@ func (o *outbound) freeze(ctx context.Context, h cluster.Handoff) (handoff.Event
 	if err == nil {
 		o.manifest, err = o.currentManifest(ctx, known)
 	}
+	o.unreadable = isUnreadable(err)
 	if err == nil {
 		o.shared.Lock()
 		o.shared.marker.FrozenHWM, o.shared.marker.KnowsHWM = o.manifest.HWM, true

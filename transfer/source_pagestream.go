@@ -63,7 +63,7 @@ func (s *Source) servePages(w http.ResponseWriter, r *http.Request) {
 	for i, req := range ranges {
 		res, err := reader.compare(r.Context(), req)
 		if err != nil && i == 0 {
-			http.Error(w, req.GetFile().GetName()+": "+err.Error(), http.StatusInternalServerError)
+			http.Error(w, req.GetFile().GetName()+": "+err.Error(), readStatus(err))
 			return
 		}
 		if err == nil {

@@ -310,7 +310,7 @@ func (s *Source) serveBulk(w http.ResponseWriter, r *http.Request) {
 	}
 	f, err := s.cfg.Store.OpenFile(b.o.p, b.file.Name)
 	if err != nil {
-		status = http.StatusInternalServerError
+		status = readStatus(err)
 		if cluster.ReasonOf(err) == cluster.ReasonNotFound || cluster.ReasonOf(err) == cluster.ReasonNotOwner {
 			status = http.StatusNotFound
 		}

@@ -8,5 +8,5 @@ const HaltedMarker = "halted to avoid"
 
 // Halted reports whether a blocked move needs an operator's retry, even after the cause is fixed.
 func (p MoveProgress) Halted() bool {
-	return p.Remedy.Action == RetryMove || strings.Contains(p.LastError, HaltedMarker)
+	return p.Remedy.Action == RetryMove || p.Remedy.Action == RescueFiles || strings.Contains(p.LastError, HaltedMarker)
 }

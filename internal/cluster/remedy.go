@@ -22,6 +22,12 @@ const (
 	PrepareHosts Action = "prepare_hosts"
 	// RetryMove resumes a move that has halted, after the operator has fixed the cause.
 	RetryMove Action = "retry_move"
+	// CheckSourceDisk marks a failed read of a service's file on the move's source. The move tries again, because the
+	// fault may be brief.
+	CheckSourceDisk Action = "check_source_disk"
+	// RescueFiles replaces a service's files with a rescued copy, because repeated read errors have halted its move.
+	// If the disk has recovered, a retry resumes the move instead.
+	RescueFiles Action = "rescue_files"
 )
 
 // SeeMessage is the remedy of a refusal whose message names the command to run, so that the CLI suggests no other.

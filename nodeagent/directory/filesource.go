@@ -33,6 +33,7 @@ type sourceState struct {
 	cachedPatterns atomic.Pointer[cachedPatterns]
 	footprint      atomic.Pointer[footprint] // of the latest manifest
 	hot            atomic.Pointer[hotFiles]  // the files that the latest estimate sampled
+	failedRead     atomic.Pointer[failedRead]
 	// recheck requests listing.recheck for the next scan outside a freeze. Guarded by partitionState.opMu.
 	recheck bool
 }
@@ -119,7 +120,9 @@ func (src *fileSource) manifest(
 	empty, err := holdsNoData(l.dir)
 	l.hadData = err == nil && !empty
 	// The files are checked after the scan, so that a deletion cannot complete between the two.
-	err = src.scanTrusted(ps, r.Name, &l)
+	if err = ps.rereadFailed(*r, l.dir); err == nil {
+		err = ps.noteIfUnreadable(*r, l.dir, src.scanTrusted(ps, r.Name, &l))
+	}
 	if err = cmp.Or(src.integrity.relyOn(src.life, ps, toList, 0), err); err == nil {
 		m, err = l.manifest(*r, have, incremental)
 	}
@@ -216,6 +219,8 @@ func blocked(format string, args ...any) error {
 type readFile struct {
 	*fstree.File
 	size int64
+	// classify converts the error of a read, and may be nil. See noteIfUnreadable.
+	classify func(error) error
 }
 
 func (f readFile) Size() int64 { return f.size }
@@ -245,12 +250,17 @@ func (src *fileSource) openFile(p cluster.PartitionID, name string, evenIfChange
 	if l.dir == "" || l.frozen || r.Frozen {
 		l.dir = ps.files(*r).current() // freezing and thawing rename it
 	}
-	f, info, err := fstree.OpenRegular(l.dir + "/" + path)
+	if failure := ps.source.failureOf(*r); failure != nil && failure.path == path {
+		return nil, failure.err
+	}
+	dir := l.dir
+	classify := func(err error) error { return ps.noteIfUnreadable(*r, dir, err) }
+	f, info, err := fstree.OpenRegular(dir + "/" + path)
 	if fstree.Vanished(err) {
 		return nil, cluster.NotFound("partition %s has no file %s any more", p, path)
 	}
 	if err != nil {
-		return nil, err
+		return nil, classify(err)
 	}
 	i, listed := nodeOrder.Find(l.nodes, fstree.Name(path))
 	if listed && !evenIfChanged && l.nodes[i].outdatedBy(f, info) {
@@ -258,9 +268,9 @@ func (src *fileSource) openFile(p cluster.PartitionID, name string, evenIfChange
 			f.Close())
 	}
 	if listed && l.frozen && r.Frozen && l.nodes[i].stamp == stampOf(info) {
-		return frozenFile{readFile{f, info.Size}, l.nodes[i], l.pages}, nil
+		return frozenFile{readFile{f, info.Size, classify}, l.nodes[i], l.pages}, nil
 	}
-	return readFile{f, info.Size}, nil
+	return readFile{f, info.Size, classify}, nil
 }
 
 // sizeOf returns the disk space allocated to the files below dir, or zero if dir does not exist.

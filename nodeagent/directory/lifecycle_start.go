@@ -49,6 +49,7 @@ type startFacts struct {
 	fenced       bool
 	otherToken   bool // Thaw names another freeze than the current one, or OpenFrozen asks for a new freeze
 	driverFailed bool // the driver has failed the latest start
+	unreadable   bool // a move could not read one of the files
 	lostFiles    error
 
 	// The remaining facts are slow to obtain; see observeHost. They can prevent a start, but never allow one.
@@ -170,6 +171,10 @@ func (f startFacts) checkRetryWanted() error {
 // checkRestartDue returns an error if an exited service must not be restarted yet.
 func (f startFacts) checkRestartDue() error {
 	switch r := f.record; {
+	// Only a running driver can check the rescued files, and they would lack the writes that the original accepts.
+	case f.external && f.unreadable && f.maintenance && f.state == stateExited:
+		return blocked("%s has an unreadable file, and stays closed until rescued files replace it, or the "+
+			"maintenance of its node ends (%s)", r.Name, cmdline.MaintenanceStop.With(f.node))
 	case !f.noServer:
 	case f.maintenance:
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+
@@ -222,7 +227,7 @@ func (lc *lifecycle) decideStart(ps *partitionState, t startTrigger, otherToken 
 		partition: ps.p, record: r, state: ps.view.state, service: ps.service, lostFiles: ps.integrity.loss(),
 		maintenance: lc.opts.Maintenance(), external: !lc.opts.Starts, down: ps.awaitingStart() != nil,
 		fenced: t == byOffline && r != nil && ps.fenced(*r), otherToken: otherToken, node: lc.opts.nodeName(),
-		driverFailed: ps.lifecycle.startError != nil,
+		driverFailed: ps.lifecycle.startError != nil, unreadable: r != nil && ps.source.failureOf(*r) != nil,
 	}
 	v, err := mayStart(t, f)
 	if t != byThaw && (v == verdictStart || v == verdictMarkOpen) { // clients are waiting for a thaw

@@ -35,7 +35,7 @@ func (s *Store) OpenOldFile(p cluster.PartitionID, id store.Identity, name strin
 	if err != nil {
 		return nil, err
 	}
-	return readFile{f, info.Size}, nil
+	return readFile{File: f, size: info.Size}, nil
 }
 
 // MovesWarm implements extension.OldCopyReader.

@@ -19,6 +19,9 @@ func (c *stepper) attempt() {
 		if f.Standby {
 			c.countStandbyFailure(f.Message)
 		}
+		if f.Remedy.Action == cluster.CheckSourceDisk {
+			c.countReadError(f.Message)
+		}
 		if s.Phase == Installing {
 			// The rename may have happened without its sync. Rolling back is safe, because CompleteMove was not sent
 			// (I8).

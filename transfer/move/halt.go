@@ -17,25 +17,34 @@ const (
 	MaxOutages = 2
 	// maxStandbyErrors is how many different failures of a standby halt a move, in case no two errors are alike.
 	maxStandbyErrors = 5
-	// standbyHealthy is how long a held move must have been ready before its standby's failures are forgotten.
+	// maxReadErrors is how many attempts may fail to read a file on the source before the move halts.
+	maxReadErrors = 2
+	// standbyHealthy is how long a held move must have been ready before its standby's failures and its read errors
+	// are forgotten.
 	standbyHealthy = 10 * time.Minute
 )
 
-func (s State) halted() bool { return s.Outages >= MaxOutages || s.StandbyCause != "" }
+func (s State) halted() bool {
+	return s.Outages >= MaxOutages || s.StandbyCause != "" || s.ReadErrors >= maxReadErrors
+}
 
-// haltMessage returns the cause of a halted move. Its remedy is cluster.RetryMove.
-func (s State) haltMessage() string {
-	cause, avoids := s.OutageCause, "more downtime"
-	if s.StandbyCause != "" {
+// haltReason returns the cause and the remedy of a halted move.
+func (s State) haltReason() (string, cluster.Action) {
+	cause, avoids, remedy := s.OutageCause, "more downtime", cluster.RetryMove
+	switch {
+	case s.ReadErrors >= maxReadErrors:
+		cause, avoids, remedy = s.ReadCause, "more reads of a failing disk", cluster.RescueFiles
+	case s.StandbyCause != "":
 		cause, avoids = s.StandbyCause, "repeating the initial copy"
 	}
-	return fmt.Sprintf("%s; %s %s", cause, cluster.HaltedMarker, avoids)
+	return fmt.Sprintf("%s; %s %s", cause, cluster.HaltedMarker, avoids), remedy
 }
 
 // resume lets a halted move continue until it fails in the same way again.
 func (c *stepper) resume() {
 	s := &c.s
 	s.Outages, s.StandbyCause = min(s.Outages, MaxOutages-1), ""
+	s.ReadErrors = min(s.ReadErrors, maxReadErrors-1)
 	s.Failures, s.Blocked = 0, false
 	c.emit(Save)
 }
@@ -44,6 +53,13 @@ func (c *stepper) resume() {
 func (c *stepper) countOutage(cause string) {
 	c.s.Outages++
 	c.s.OutageCause = cluster.Excerpt(cause)
+	c.emit(Save)
+}
+
+// countReadError journals an attempt in which the source could not read one of the service's files.
+func (c *stepper) countReadError(cause string) {
+	c.s.ReadErrors++
+	c.s.ReadCause = cluster.Excerpt(cause)
 	c.emit(Save)
 }
 

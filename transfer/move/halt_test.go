@@ -151,3 +151,39 @@ func TestARemedyLastsAsLongAsItsError(t *testing.T) {
 		}
 	}
 }
+
+func TestRepeatedReadErrorsHalt(t *testing.T) {
+	m := newFailingMove(New(cluster.PartitionID{Topic: 1}, 7, "a"))
+	unreadable := Failed{Message: "read table: EIO", Remedy: cluster.Remedy{Action: cluster.CheckSourceDisk}}
+	halts := func(want bool) {
+		t.Helper()
+		if got := m.Phase == Waiting && m.Remedy.Action == cluster.RescueFiles; got != want {
+			t.Fatalf("the move is %s with %q and %v", m.Phase, m.LastError, m.Remedy)
+		}
+	}
+	m.step(unreadable)
+	halts(false)
+	m.step(Failed{Message: "connection refused"})
+	halts(false)
+	m.step(unreadable)
+	halts(true)
+
+	journaled, err := m.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	restarted, err := Decode(journaled)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m = newFailingMove(restarted)
+	m.step(Retried{Automatic: true})
+	halts(true)
+	if !strings.Contains(m.LastError, "table") || !strings.Contains(m.LastError, cluster.HaltedMarker) {
+		t.Errorf("the error is %q", m.LastError)
+	}
+	m.step(Retried{})
+	halts(false)
+	m.step(unreadable)
+	halts(true)
+}

@@ -54,8 +54,8 @@ func (c *stepper) keepUp(m Measured) {
 	if s.Rehearsing {
 		s.Rehearsing, s.RehearsedAt = false, now
 	}
-	if now-s.ReadySince >= standbyHealthy && s.StandbyErrors != nil {
-		s.StandbyErrors = nil
+	if now-s.ReadySince >= standbyHealthy && (s.StandbyErrors != nil || s.ReadErrors > 0) {
+		s.StandbyErrors, s.ReadErrors, s.ReadCause = nil, 0, ""
 		c.emit(Save)
 	}
 	s.Overhead, s.Rewrites = now-s.EnteredAt, m.Rewrites

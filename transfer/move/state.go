@@ -154,6 +154,9 @@ type State struct {
 	// StandbyErrors holds the fingerprints of the standby's failures. StandbyCause is the one that has halted the move.
 	StandbyErrors []uint64 `json:"standby_errors,omitempty"`
 	StandbyCause  string   `json:"standby_cause,omitempty"`
+	// ReadErrors counts the attempts in which the source could not read a file, and ReadCause is the latest error.
+	ReadErrors uint32 `json:"read_errors,omitempty"`
+	ReadCause  string `json:"read_cause,omitempty"`
 	// Stats accumulate across attempts and restarts.
 	Stats cluster.MoveStats `json:"stats"`
 

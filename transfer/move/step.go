@@ -241,7 +241,8 @@ func (c *stepper) start() {
 	case s.SourceDead:
 		c.sourceIsDead()
 	case s.halted():
-		s.Blocked, s.LastError, c.remedy.Action = true, s.haltMessage(), cluster.RetryMove
+		s.Blocked = true
+		s.LastError, c.remedy.Action = s.haltReason()
 		c.waitUntil(c.in.Now + MaxBackoff)
 	default:
 		c.resetCatchUp()

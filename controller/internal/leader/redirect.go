@@ -85,7 +85,7 @@ func (rd *redirector) blockedMoves() (out []cluster.Assignment) {
 		}
 		p, _ := rd.live.Session(a.Target).Progress(a)
 		if p.Phase == cluster.PhaseBlocked && p.Done == 0 && p.Passes == 0 && !p.Halted() &&
-			p.Remedy.Action != cluster.CancelMove {
+			p.Remedy.Action != cluster.CancelMove && p.Remedy.Action != cluster.CheckSourceDisk {
 			out = append(out, a)
 		}
 	}

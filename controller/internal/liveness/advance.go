@@ -120,7 +120,8 @@ func (v *advance) frozen(destinationFit bool) bool {
 // needsOperator reports whether the move has stopped for a reason that another destination would not remove.
 func (v *advance) needsOperator() bool {
 	action := v.report.Remedy.Action
-	return v.move.Failed() || v.report.Halted() || action == cluster.CancelMove || action == cluster.RaiseMaxPause
+	return v.move.Failed() || v.report.Halted() || action == cluster.CancelMove || action == cluster.RaiseMaxPause ||
+		action == cluster.CheckSourceDisk
 }
 
 // refused reports whether the checks of a service block the move. Either host may be the cause.

@@ -303,7 +303,8 @@ func TestEveryDocumentedCauseHasAPageThatExists(t *testing.T) {
 			}
 		}
 	}
-	pages := []string{pageDeletedFiles, pageDatabaseDown, pageReadOnlyDisk, pageRivalCopies, pageRemovedTopic}
+	pages := []string{pageDeletedFiles, pageDatabaseDown, pageReadOnlyDisk, pageRivalCopies, pageRemovedTopic,
+		pageUnreadableFile}
 	for _, entry := range manual {
 		pages = append(pages, entry.page)
 	}

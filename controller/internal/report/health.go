@@ -34,6 +34,8 @@ type outage struct {
 	// service is set if the partition is a service whose files may be lost. replaces means that next replaces them.
 	service  cluster.PartitionID
 	replaces bool
+	// rescues means that the service is stopped so that its files can be rescued.
+	rescues bool
 	// problem is the agent's report, if the outage has one, and remedy is the advice within text.
 	problem *planev1.HealthProblem
 	remedy  string
@@ -279,6 +281,9 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	case stoppedByMove:
 		remedy = fmt.Sprintf("wait for the move to %s, or cancel it to resume service on %s", a.Target, n.ID)
 		o.next = cmdline.MoveCancel.With(o.partition)
+	case n.Maintenance && isStopped(p) && awaitsRescue(c, a):
+		remedy = "its move has halted on an unreadable file, so rescue its files, and serve the rescued directory"
+		o.next, o.rescues = rescueRemedy(c, a), true
 	case remedyOf(p).Action == health.StartService && !a.Moving():
 		remedy = "the agent is not retrying now, so fix any cause, and then start the service"
 		o.next = cmdline.StoreRestart.With(o.partition)
@@ -298,9 +303,6 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 		o.next = restartAgent(n)
 	case isStoreMissing(c, n.ID, c.Topics[id.Topic].Store):
 		remedy = "its store stays closed until the agent restarts"
-	}
-	if o.replaces && n.Maintenance {
-		remedy += fmt.Sprintf("; a replacement needs %q first", endMaintenanceCommand(n.ID))
 	}
 	o.remedy = remedy
 	o.text = fmt.Sprintf("partition %s %s: its owner %s reports %s; %s", o.partition, state, n.ID, describe(p), remedy)
@@ -349,7 +351,11 @@ func (s status) addOutages(n cluster.Node) {
 		f := s.add(degraded, Cause(o.cause), o.next, "%s%s", o.text, s.oldCopyAdvice(o))
 		f.Node = string(n.ID)
 		f.Partition = o.partition
-		s.explain(f, s.outageBrief(n, o))
+		b := s.outageBrief(n, o)
+		if o.rescues {
+			b.runbook = pageUnreadableFile
+		}
+		s.explain(f, b)
 	}
 	if n.Status != cluster.NodeDead {
 		s.addWarnings(n)

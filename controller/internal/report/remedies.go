@@ -168,6 +168,8 @@ func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 		return next
 	case remedy.Action == cluster.CancelMove:
 		return cancelCommand(name)
+	case awaitsRescue(c, a):
+		return rescueRemedy(c, a)
 	}
 	command := cmdline.None
 	switch remedy.Action {

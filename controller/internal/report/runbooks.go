@@ -24,6 +24,7 @@ const (
 	pageFullDisk       = "docs/runbooks/full-disk.md"
 	pageDatabaseDown   = pageFullDisk + "#a-database-is-down"
 	pageReadOnlyDisk   = "docs/runbooks/read-only-disk.md"
+	pageUnreadableFile = "docs/runbooks/unreadable-file.md"
 	pageUnconfirmed    = "docs/runbooks/unconfirmed.md"
 	pageRivalCopies    = pageUnconfirmed + "#there-are-two-copies-to-choose-from"
 	pageRemovedTopic   = pageUnconfirmed + "#the-topic-was-deleted-or-released-after-the-backup"

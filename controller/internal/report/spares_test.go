@@ -28,13 +28,13 @@ func TestADrainNamesTheStagedCopyThatItWaitsFor(t *testing.T) {
 	}
 }
 
-func TestAReplacementDuringMaintenanceNamesItsPrecondition(t *testing.T) {
+func TestAReplacementNeedsNoEndOfTheMaintenance(t *testing.T) {
 	c := &snapshot.Cluster{}
 	c.Topics = map[cluster.TopicID]cluster.Topic{7: {ID: 7, Name: "db", Store: "redis"}}
 	damaged := &planev1.HealthProblem{Partition: &planev1.Partition{TopicId: 7}, Cause: "damaged"}
 	for _, maintenance := range []bool{false, true} {
 		o := partitionOutage(c, cluster.Node{ID: "a", Maintenance: maintenance}, damaged)
-		if !o.replaces || strings.Contains(o.text, "maintenance stop a") != maintenance {
+		if !o.replaces || strings.Contains(o.text, "maintenance stop a") {
 			t.Errorf("maintenance %t: %s", maintenance, o.text)
 		}
 	}

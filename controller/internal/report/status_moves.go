@@ -190,6 +190,9 @@ func (s status) addBlockers(node cluster.NodeID, goal string, blockers []drain.B
 		if n, _ := s.Node(node); n.Evacuating && manual[Cause(f.GetCause())].page == pageStuckDrain {
 			b.runbook = pageEvacuation
 		}
+		if a := line.blocker.Move; a != nil && awaitsRescue(s.Cluster, *a) {
+			b.runbook = pageUnreadableFile
+		}
 		s.explain(f, b)
 	}
 }
