@@ -23,6 +23,8 @@ type Relay struct {
 	mu   sync.Mutex
 	dial func(context.Context) (net.Conn, error)
 	err  error
+	// observe may be nil. See Observe.
+	observe func() io.Writer
 }
 
 // NewRelay serves a listener until Close. If admit is not nil, it selects the connections to forward.
@@ -55,6 +57,29 @@ func (r *Relay) Update(dial func(context.Context) (net.Conn, error)) error {
 	return err
 }
 
+// Observe has each new connection copy the source's bytes to a writer from observe, before the standby receives them.
+// A nil function ends that for later connections.
+func (r *Relay) Observe(observe func() io.Writer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.observe = observe
+}
+
+// observedConn copies what is written to a standby's connection.
+type observedConn struct {
+	net.Conn
+	observer io.Writer
+}
+
+func (c observedConn) Write(p []byte) (int, error) {
+	_, _ = c.observer.Write(p) // an observer must not break the stream
+	return c.Conn.Write(p)
+}
+
+func (c observedConn) CloseWrite() error {
+	return c.Conn.(interface{ CloseWrite() error }).CloseWrite()
+}
+
 // Connected reports whether the standby has a connection to its source.
 func (r *Relay) Connected() bool { return r.open.Load() > 0 }
 
@@ -67,7 +92,7 @@ func (r *Relay) report(err error) {
 func (r *Relay) forward(ctx context.Context, standby net.Conn) {
 	defer standby.Close()
 	r.mu.Lock()
-	dial := r.dial
+	dial, observe := r.dial, r.observe
 	r.mu.Unlock()
 	source, err := dial(ctx)
 	r.report(err)
@@ -80,7 +105,11 @@ func (r *Relay) forward(ctx context.Context, standby net.Conn) {
 		_ = standby.Close()
 		_ = source.Close()
 	})()
-	r.join(checksum.Extend(standby, source))
+	local := standby
+	if observe != nil {
+		local = observedConn{standby, observe()}
+	}
+	r.join(checksum.Extend(local, source))
 }
 
 // join copies in both directions until the standby has closed its connection.

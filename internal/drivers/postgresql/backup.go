@@ -42,7 +42,12 @@ func (s *server) startBackup(ctx context.Context, from driver.Upstream, source s
 	if err := s.openRelay(from, source); err != nil {
 		return err
 	}
-	s.memory.backup = startTask(s.baseBackup)
+	relay, reads := s.memory.relay, new(readErrors)
+	relay.Observe(reads.observe)
+	s.memory.backup = startTask(func(ctx context.Context) error {
+		defer relay.Observe(nil)
+		return reads.explain(s.baseBackup(ctx))
+	})
 	return nil
 }
 
