@@ -176,6 +176,11 @@ type idleService struct {
 // idleService adds an agent with such a store.
 func (e *env) idleService(agent string) idleService {
 	e.Helper()
+	return e.idleServiceIn(agent, e.TempDir())
+}
+
+func (e *env) idleServiceIn(agent, storesDir string) idleService {
+	e.Helper()
 	dir := e.TempDir()
 	driver, pid := filepath.Join(dir, "files.yaml"), filepath.Join(dir, "pid")
 	stop := fmt.Sprintf("if test -e %[1]s; then kill $(cat %[1]s); rm %[1]s; fi", pid)
@@ -186,7 +191,7 @@ start: test ! -e %[1]s.broken || exit 1; cd "{directory}";
 stop: %[2]s
 `, pid, stop)
 	e.must(os.WriteFile(driver, []byte(commands), 0o600))
-	s := idleService{storesDir: e.TempDir(), stop: func() { e.must(exec.Command("sh", "-c", stop).Run()) }}
+	s := idleService{storesDir: storesDir, stop: func() { e.must(exec.Command("sh", "-c", stop).Run()) }}
 	s.broken = pid + ".broken"
 	e.Cleanup(func() {
 		e.cluster.KillAll() // an agent would start the service again
