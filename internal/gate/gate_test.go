@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 func newGate(t *testing.T) Gate {
@@ -102,9 +103,7 @@ func TestOpenGateRefusesAnOlderDirectory(t *testing.T) {
 	g, dir := newGate(t), t.TempDir()
 	id, err := fstree.IDOf(dir)
 	must(t, err)
-	if id.Born == 0 {
-		t.Skip("the file system has no birth times")
-	}
+	need.BirthTime(t, id.Born)
 	for born, starts := range map[int64]bool{0: true, id.Born - 1: true, id.Born: true, id.Born + 1: false} {
 		must(t, g.Open(Question{Directory: dir, Born: born}))
 		if err := g.Pass(agree); (err == nil) != starts || g.Owed() == starts {

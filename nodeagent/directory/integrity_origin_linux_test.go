@@ -10,6 +10,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -40,9 +41,7 @@ func TestJudgeOrigin(t *testing.T) {
 // boot ends the service and the store, changes the host, and opens the store on the given machine.
 func (g *fileRig) boot(machine, changes string) {
 	g.t.Helper()
-	if !g.s.stateOf(part).current().Files.timed() {
-		g.t.Skip("the file system has no birth times")
-	}
+	need.BirthTime(g.t, g.s.stateOf(part).current().Files.Directory.Born)
 	must.OK(g.t, g.s.Shutdown())
 	g.run(strings.TrimSuffix("crash, "+changes, ", "))
 	s, err := Open(g.s.opts)

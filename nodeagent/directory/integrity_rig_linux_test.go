@@ -16,6 +16,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/drivers/contract"
 	"github.com/naradctl/naradctl-plane/internal/host/openfiles"
+	"github.com/naradctl/naradctl-plane/test/rig/eventually"
 	"github.com/naradctl/naradctl-plane/test/rig/must"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
@@ -235,7 +236,10 @@ func (g *fileRig) changeHost(name string) error {
 	case "unmount":
 		return errors.Join(g.changeHost("remove directory"), os.Mkdir(g.dir, 0o700))
 	case "mount newer disk":
-		time.Sleep(2 * clockTick) // birth times are as coarse as the kernel's clock
+		eventually.Holds(g.t, "the kernel's coarse clock has passed the directory's birth", func() bool {
+			id, _ := directoryID(g.dir)
+			return time.Since(time.Unix(0, id.Born)) > 2*clockTick
+		})
 		return errors.Join(os.Rename(g.dir, g.dir+"-original"), g.changeHost("write files"))
 	case "unmount newer disk":
 		current := record{Adopted: g.dir}.files("").current()

@@ -25,6 +25,9 @@ var wallUses = map[string][]string{
 	"controller/internal/report/status_certificates.go": {"UTC"},
 	"controller/internal/leader/controller.go":          {"Round"},    // the leader's reconcile round
 	"controller/internal/leader/propose.go":             {"UnixNano"}, // stored timestamps
+	// the displayed time at which files were replaced
+	"controller/internal/leader/heartbeat_events.go": {"AsTime"},
+	"nodeagent/directory/integrity_replacements.go":  {"Unix"},
 	// filters events by timestamp
 	"controller/internal/api/events.go":      {"AsTime"},
 	"controller/internal/report/estimate.go": {"Round"}, // of a duration

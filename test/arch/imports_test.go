@@ -82,7 +82,8 @@ var allowed = map[string][]string{
 	// The gate for deletions. Every package of the agent and the drivers may import it; see permitsGate.
 	"internal/destroy": {"internal/backoff", "internal/cluster", "internal/host/mounts", "transfer/store",
 		"internal/pacing", "internal/copies"},
-	"internal/gate":         {"internal/cluster", "internal/destroy", "internal/host/atomicfile", "internal/host/fstree"},
+	"internal/gate": {"internal/cluster", "internal/destroy", "internal/host/atomicfile",
+		"internal/host/fstree"},
 	"internal/host/mounts":  {},
 	"internal/host/hostcmd": {"internal/host/subprocess"},
 	"internal/host/systemd": {"internal/listen", "internal/host/subprocess"},

@@ -13,16 +13,16 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/host/machineid"
 	"github.com/naradctl/naradctl-plane/test/linestore"
 	"github.com/naradctl/naradctl-plane/test/rig/harness"
+	"github.com/naradctl/naradctl-plane/test/rig/need"
 )
 
 var firstShard = driver.Partition{Name: "users/0"}
 
-// twoShardsOnOneNode imports two shards on node-1, and waits until their records identify the directories.
+// twoShardsOnOneNode imports two shards on node-1, with balancing paused.
 func twoShardsOnOneNode(t *testing.T) *shardHosts {
 	h := start(t, 1, 0, patient...).shardHosts(2)
-	if id, _ := fstree.IDOf(h.dir(0)); id.Born == 0 {
-		t.Skip("the file system has no birth times")
-	}
+	id, _ := fstree.IDOf(h.dir(0))
+	need.BirthTime(t, id.Born)
 	h.pause()
 	h.does(h.adopt("users", "0 node-1 @0\n1 node-1 @1")...)
 	h.servedBy("node-1", "node-1")
@@ -80,9 +80,7 @@ func TestDrainWaitsForTheDiskOfAnImportedShard(t *testing.T) {
 func TestDiskInAnotherHostLeavesThatHostsFilesAlone(t *testing.T) {
 	t.Parallel()
 	machine := machineid.Read()
-	if machine == "" {
-		t.Skip("this host has no machine ID")
-	}
+	need.Available(t, "a machine ID", harness.Check(machine != "", "/etc/machine-id has none"))
 	h := twoShardsOnOneNode(t)
 	dir, mounted := h.dir(0), filepath.Join(h.top, "dead-disk")
 	unrelated := filepath.Join(dir, linestore.DataFile)

@@ -25,7 +25,7 @@ func relocationOf(c *snapshot.Cluster, a cluster.Assignment) *planev1.HealthProb
 }
 
 // relocationRemedy returns the operator's choices for a relocated database, and the first command toward keeping the
-// other directory. A node that is draining or in maintenance accepts no replacement.
+// other directory. The steps work at every feature level, so they first end a drain or a maintenance.
 func relocationRemedy(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProblem) (string, cmdline.Command) {
 	name, dir := c.Name(wire.PartitionFromProto(p.GetPartition())), remedyOf(p).Argument
 	if cluster.ValidateDirectory(dir) != nil {

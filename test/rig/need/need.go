@@ -3,6 +3,7 @@
 package need
 
 import (
+	"errors"
 	"flag"
 	"os"
 	"os/exec"
@@ -48,5 +49,13 @@ func Available(t testing.TB, what string, err error) {
 		t.Fatalf("the full suite needs %s: %v", what, err)
 	default:
 		t.Skipf("needs %s: %v", what, err)
+	}
+}
+
+// BirthTime requires a file's birth time, in Unix nanoseconds, to be known.
+func BirthTime(t testing.TB, born int64) {
+	t.Helper()
+	if born == 0 {
+		Available(t, "a file system with birth times", errors.ErrUnsupported)
 	}
 }
