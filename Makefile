@@ -92,7 +92,7 @@ test-long: ## run every suite that CI leaves out, for several hours (needs root 
 
 .PHONY: need
 need: ## install the test dependencies, or print how to
-	@$(NEED) git gcc curl jq spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy setfacl mkfs.xfs mkfs.btrfs chromium pgbouncer haproxy pgbackrest ip mmdebstrap systemd-nspawn ssh-keygen
+	@$(NEED) git gcc curl jq spin nginx node npm prometheus python3 redis-server postgres psql rsync grpc_python_plugin etcd ruff mypy setfacl ddrescue mkfs.xfs mkfs.btrfs chromium pgbouncer haproxy pgbackrest ip mmdebstrap systemd-nspawn ssh-keygen
 
 ##@ Static checks
 
