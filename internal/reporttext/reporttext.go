@@ -92,6 +92,9 @@ func ExpiryText(expires, now time.Time) string {
 		humanize.RelTime(expires, now, "ago", "from now"))
 }
 
+// RescueFirst precedes any advice to forget a node.
+const RescueFirst = "if any of its disk is still readable, rescue the data (see docs/runbooks/read-only-disk.md)"
+
 // TwoWriters warns against forgetting a node whose services may run without their agent. Only logs stop with a lease.
 func TwoWriters(node string) string {
 	return "if the host of " + node + " still runs, its services accept writes alongside the recreated partitions: " +

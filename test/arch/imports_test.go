@@ -235,7 +235,7 @@ var allowed = map[string][]string{
 		"internal/rpc/dial", "internal/rpc/mtls", "internal/rpc/wire", planev1, planeRPC},
 
 	// Installation over SSH.
-	program + "setup/plan": {"internal/cluster"},
+	program + "setup/plan": {"internal/cluster", "internal/reporttext"},
 	program + "setup": {"internal/rpc/dial",
 		"fsm", "docs", "internal/host/kept", program + "backups",
 		program + "setup/plan", "internal/backoff", "internal/contexts", "internal/cluster",

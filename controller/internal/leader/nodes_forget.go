@@ -61,8 +61,8 @@ func (s *NodeService) ForgetMember(
 		return &planev1.ForgetMemberResponse{Revision: uint64(w.Revision), Lost: lost}, nil
 	case len(shards) > 0:
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "node %s owns imported shards, which are not recreated "+
-			"empty: first replace each with a backup, or with --fresh instead of --dir to give up its data", n.ID).
-			By(shards...)
+			"empty: %s; otherwise first replace each with a backup, or with --fresh instead of --dir to give up its "+
+			"data", n.ID, reporttext.RescueFirst).By(shards...)
 	case len(blockers) > 0:
 		return nil, cluster.Errorf(cluster.ReasonBlocked, "%s", blockers[0]).By(blockers...)
 	case !req.GetAcceptLoss():
@@ -72,8 +72,8 @@ func (s *NodeService) ForgetMember(
 		}
 		return nil, cluster.Errorf(cluster.ReasonBlocked,
 			"forgetting %s loses %s (%s), and any old copies and queued records on its disk; if its disk still "+
-				"exists, restart the node instead (override: --accept-loss)",
-			n.ID, partitions(len(lost)), reportedSize(bytes, unknown)).By(sentences...)
+				"exists, restart the node instead; %s (override: --accept-loss)",
+			n.ID, partitions(len(lost)), reportedSize(bytes, unknown), reporttext.RescueFirst).By(sentences...)
 	}
 	cmd := &storagev1.ForgetNode{NodeId: string(n.ID), Incarnation: uint64(n.Incarnation)}
 	if len(owned) > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/copies"
 	"github.com/naradctl/naradctl-plane/internal/leaving"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -28,9 +29,10 @@ func unconfirmedText(c *snapshot.Cluster, b drain.Blocker) string {
 	}
 	switch {
 	case d.Owner.Status == cluster.NodeDead:
-		return text + fmt.Sprintf("owner %s is dead; bring %[1]s back%s; if its disk is lost, %sforget it with %q, "+
-			"which recreates its remaining partitions empty, and loses all data that only %[1]s had", d.Owner.ID,
-			serviceRecovery(c, b), beforeForgetting(c, b), cmdline.MembersForget.With(d.Owner.ID).AcceptingLoss())
+		return text + fmt.Sprintf("owner %s is dead; bring %[1]s back; %s%s; if its disk is lost, %sforget it with "+
+			"%q, which recreates its remaining partitions empty, and loses all data that only %[1]s had", d.Owner.ID,
+			reporttext.RescueFirst, serviceRecovery(c, b), beforeForgetting(c, b),
+			cmdline.MembersForget.With(d.Owner.ID).AcceptingLoss())
 	case d.Down:
 		return text + fmt.Sprintf("owner %s sends no heartbeats; bring %[1]s back", d.Owner.ID)
 	case d.Faulty && b.Fault != nil:
@@ -152,10 +154,10 @@ func unconfirmedRemedy(c *snapshot.Cluster, b drain.Blocker) cmdline.Command {
 }
 
 func diskFailingText(c *snapshot.Cluster, id cluster.NodeID) string {
-	return fmt.Sprintf("node %s cannot check that its disk holds nothing that is needed (%s); repair the disk, or "+
-		"stop the agent, wait until the node is dead, and forget it with %q, which gives up its queued records "+
-		"and old copies, so keep the disk",
-		id, drain.DiskFault(c, id).GetDetail(), cmdline.MembersForget.With(id).AcceptingLoss())
+	return fmt.Sprintf("node %s cannot check that its disk holds nothing that is needed (%s); %s; otherwise "+
+		"repair the disk, or stop the agent, wait until the node is dead, and forget it with %q, which gives up its "+
+		"queued records and old copies, so keep the disk",
+		id, drain.DiskFault(c, id).GetDetail(), reporttext.RescueFirst, cmdline.MembersForget.With(id).AcceptingLoss())
 }
 
 func unopenedStoreText(c *snapshot.Cluster, id cluster.NodeID) string {

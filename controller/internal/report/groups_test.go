@@ -246,6 +246,25 @@ func TestGroupsOfEachSituation(t *testing.T) {
 	}
 }
 
+func TestAdviceToForgetOffersTheRescueFirst(t *testing.T) {
+	offers := 0
+	for name, prepare := range situations {
+		s := newScene()
+		prepare(&s)
+		for _, f := range Status(s.StatusInput).GetFindings() {
+			if before, _, forgets := strings.Cut(f.GetText(), "members forget"); forgets {
+				offers++
+				if !strings.Contains(before, pageReadOnlyDisk) {
+					t.Errorf("%s: %s", name, f.GetText())
+				}
+			}
+		}
+	}
+	if offers == 0 {
+		t.Error("no situation advises to forget a node")
+	}
+}
+
 // The findings name only MaxNamed partitions of a node.
 func TestEveryServiceThatIsDownIsNamed(t *testing.T) {
 	for _, dead := range []bool{false, true} {

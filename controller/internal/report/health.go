@@ -15,6 +15,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
@@ -107,7 +108,8 @@ func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 	o := outage{cause: health.OwnerDead, wholeNode: true, affected: c.Holdings[n.ID].Owned}
 	if o.affected == 0 && n.Unclaimed && slices.ContainsFunc(c.Assignments, isUnconfirmed) {
 		o.text = fmt.Sprintf("node %s has not reported since the restore and may hold the newest copies: start its "+
-			"agent; only if its host is permanently gone, run %q", n.ID, reviewLossCommand(n.ID))
+			"agent; %s; only if its host is permanently gone, run %q",
+			n.ID, reporttext.RescueFirst, reviewLossCommand(n.ID))
 		o.next = restartAgent(n)
 		return o
 	}
@@ -118,8 +120,8 @@ func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 		return o
 	}
 	if o.affected == 0 {
-		o.text = fmt.Sprintf("node %s is dead and owns nothing%s: restart its agent; if its host is permanently gone, "+
-			"run %q", n.ID, retainedCopies(c, n), reviewLossCommand(n.ID))
+		o.text = fmt.Sprintf("node %s is dead and owns nothing%s: restart its agent; %s; if its host is permanently "+
+			"gone, run %q", n.ID, retainedCopies(c, n), reporttext.RescueFirst, reviewLossCommand(n.ID))
 		o.next = restartAgent(n)
 		return o
 	}
@@ -128,8 +130,9 @@ func deadOutage(c *snapshot.Cluster, n cluster.Node) outage {
 		saved += "; then "
 	}
 	o.text = fmt.Sprintf(
-		"node %s is dead and owns %s: restart its agent with its data directory; if the disk is gone, "+
-			"%sreview what would be lost with %q", n.ID, partitions(o.affected), saved, reviewLossCommand(n.ID))
+		"node %s is dead and owns %s: restart its agent with its data directory; %s; if the disk is gone, "+
+			"%sreview what would be lost with %q",
+		n.ID, partitions(o.affected), reporttext.RescueFirst, saved, reviewLossCommand(n.ID))
 	o.next = restartAgent(n)
 	return o
 }

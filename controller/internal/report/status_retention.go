@@ -6,6 +6,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
 )
 
@@ -20,8 +21,8 @@ func (s status) checkRetention(n cluster.Node, r *planev1.HeartbeatRequest) {
 		next, remedy = synchronizeClock(n.Address), "correct the wrong clock"
 	} else if id := s.firstUnclaimed(); id != "" {
 		next = startUnclaimedAgents(s.Cluster)
-		remedy = fmt.Sprintf("start node %s, which may know a longer retention; if its host is gone, run %q",
-			id, reviewLossCommand(id))
+		remedy = fmt.Sprintf("start node %s, which may know a longer retention; %s; if its host is gone, run %q",
+			id, reporttext.RescueFirst, reviewLossCommand(id))
 	}
 	cause := fmt.Sprintf("node %s's disk is nearly full, so it expires records of %s by the last retention that it "+
 		"had confirmed", n.ID, english.Plural(count, "topic", ""))

@@ -180,6 +180,9 @@ func (a *app) forgetCommand() *cobra.Command {
 		Long: `Remove a dead node whose disk is lost. Its partitions are recreated, empty, on other nodes. Data that
 existed only on that disk is lost, including its ingress queue. Older copies on other nodes are salvaged.
 
+If any of the disk is still readable, even in another host, rescue the data instead: see
+docs/runbooks/read-only-disk.md.
+
 If the node owns partitions of a store, power its host off first. A dead node is only a silent agent:
 its services may still accept writes, as would the recreated partitions.
 
@@ -241,6 +244,7 @@ func lostTable(w io.Writer, id string, m *planev1.ForgetMemberResponse, dryRun b
 					cmdline.StoreReplace.With(name, "--node", "NODE", "--dir", "DIRECTORY"))
 			}
 		}
+		cmdline.Fprintln(w, reporttext.RescueFirst)
 		cmdline.Fprintf(w, "if its disk is permanently lost: %s\n", cmdline.MembersForget.With(id).AcceptingLoss())
 		cmdline.Fprintf(w, "dry run: forgetting %s would lose %s, and any old copies and queued records on its disk; "+
 			"nothing was changed\n", id, plural(len(m.GetLost()), "partition"))

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 )
 
 // advise adds notes on what setup leaves to the operator.
@@ -35,7 +36,8 @@ func (p *planner) advise() {
 		if !slices.ContainsFunc(p.Hosts, func(h *Host) bool { return h.Name(Agent) == m.Name }) {
 			how, effect := "Only if you want to retire it", retirementEffect(m.Name)
 			if m.Down {
-				how = "Its agent is down: list the host to restart the agent. Only if the host is permanently gone"
+				how = "Its agent is down: list the host to restart the agent; " + reporttext.RescueFirst +
+					". Only if the host is permanently gone"
 				effect = "gives up " + m.Name + "; the last command lists the data that is lost with it, and prints " +
 					"the command that accepts the loss"
 			}

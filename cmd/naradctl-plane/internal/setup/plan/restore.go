@@ -8,6 +8,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/cmdline"
+	"github.com/naradctl/naradctl-plane/internal/reporttext"
 )
 
 // Backup is a copy of the controllers' state that a restore could use.
@@ -288,8 +289,8 @@ func (r *restorer) adviseAfterRestore() {
 			r.forgetCommand(Agent, m.Name))
 		switch h := r.host(m.Name); {
 		case h == nil && r.relocated():
-			r.note("%s was not listed, and its agent does not know the new controllers: list it in setup. Only if "+
-				"the host is permanently gone:%s", m.Name, cmdline.Offer(effect, forget))
+			r.note("%s was not listed, and its agent does not know the new controllers: list it in setup; %s. Only "+
+				"if the host is permanently gone:%s", m.Name, reporttext.RescueFirst, cmdline.Offer(effect, forget))
 		case h == nil, r.keepsAgent(h):
 		default:
 			incomplete = true
@@ -299,8 +300,8 @@ func (r *restorer) adviseAfterRestore() {
 				effect += "; and sets aside what its agent has stored since the loss"
 			}
 			r.note("%s has lost its agent's data too. Services stay unconfirmed, and are not restarted, until that "+
-				"node reports or is forgotten. Mount that disk if you can. Otherwise:%s", h.SSH,
-				cmdline.Offer(effect, commands...))
+				"node reports or is forgotten. Mount that disk if you can; %s. Otherwise:%s", h.SSH,
+				reporttext.RescueFirst, cmdline.Offer(effect, commands...))
 		}
 	}
 	if incomplete || slices.ContainsFunc(r.Hosts, func(h *Host) bool { return !h.Daemons[Agent].HasData }) {
