@@ -18,6 +18,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/dbdamage"
 )
 
 // FormatVersion is the version of the database's keyspace.
@@ -58,6 +59,7 @@ const pebbleFormat = pebble.FormatValueSeparation
 // before they return, except for SaveView and journal deletions.
 type DB struct {
 	pebble *pebble.DB
+	damage *dbdamage.Watch
 	lock   io.Closer
 	store  cluster.StoreID
 	seen   seenMark
@@ -160,24 +162,29 @@ func memTableSize(fs vfs.FS, dir string) uint64 {
 }
 
 func openLocked(o DBOptions) (*DB, error) {
-	p, err := pebble.Open(o.FS.PathJoin(o.Dir, dbDir), &pebble.Options{
+	dir := o.FS.PathJoin(o.Dir, dbDir)
+	names, _ := o.FS.List(dir) // Open reports an error
+	options := &pebble.Options{
 		FS:                 o.FS,
 		FormatMajorVersion: pebbleFormat,
 		Logger:             pebbleLog{o.Log.Named("agentdb").Sugar()},
 		MemTableSize:       memTableSize(o.FS, o.Dir),
-	})
-	if err != nil {
-		return nil, fmt.Errorf("open the agent's database: %w", err)
 	}
-	db := &DB{pebble: p, cache: &viewCache{}}
-	if err := db.load(o); err != nil {
+	damage := dbdamage.NewWatch(options)
+	p, err := pebble.Open(dir, options)
+	if err != nil {
+		return nil, fmt.Errorf("open the agent's database: %w", dbdamage.OfOpen(o.FS, dir, err))
+	}
+	db := &DB{pebble: p, damage: damage, cache: &viewCache{}}
+	if err := db.load(o, len(names) > 0); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
 	return db, nil
 }
 
-// load checks the format and the node ID, or writes them on first use.
-func (db *DB) load(o DBOptions) error {
+// load checks the format and the node ID, or writes them on first use. existed means that the database had files
+// before it was opened.
+func (db *DB) load(o DBOptions, existed bool) error {
 	meta := map[string][]byte{}
 	err := db.scan(metaPrefix, func(key string, value []byte) error {
 		meta[metaPrefix+key] = value
@@ -189,6 +196,11 @@ func (db *DB) load(o DBOptions) error {
 	db.clusterID.Store(cluster.ClusterID(meta[clusterKey]))
 	format, node := meta[formatKey], string(meta[nodeKey])
 	if format == nil {
+		// Pebble takes zeros at the start of its write-ahead log for the log's end. The stores are created only after
+		// the identity has been synced, so they tell such damage from an interrupted first start.
+		if _, err := o.FS.Stat(PartitionsDir(o.Dir)); existed && err == nil {
+			return dbdamage.Mark(errors.New("the node's identity is missing"))
+		}
 		return db.initialise(o)
 	}
 	if v := binary.BigEndian.Uint64(pad8(format)); v != FormatVersion {

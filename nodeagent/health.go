@@ -17,6 +17,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/backoff"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/health"
+	"github.com/naradctl/naradctl-plane/internal/host/dbdamage"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/wire"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -49,6 +50,7 @@ func (a *Agent) monitorHealth(ctx context.Context) {
 	}
 	loops.Go(func() { diskspace.WatchForHangs(ctx, a.serviceDirectories, monitor) })
 	every(a.cfg.HeartbeatInterval, func() { monitor.Run("the free space check", health.DiskStalled, a.checkAdmission) })
+	every(a.cfg.HeartbeatInterval, func() { monitor.Run("the database check", health.DiskStalled, a.checkDatabase) })
 	every(5*a.cfg.HeartbeatInterval, func() { a.client.recheckStrays(ctx, a.cfg.CallTimeout) })
 	logged := map[health.Cause]bool{}
 	every(a.cfg.HeartbeatInterval, func() { logged = a.logHealth(logged) })
@@ -84,6 +86,15 @@ func (a *Agent) checkAdmission() (health.Cause, error) {
 	}
 	if ingress := a.planeAbilities.Ingress; ingress != nil {
 		return ingress.CheckAdmission()
+	}
+	return "", nil
+}
+
+// checkDatabase reports the damage that reads of the database have met. The agent keeps running, because it can still
+// serve its partitions and deliver the readable part of its queue, which it could not do after a restart.
+func (a *Agent) checkDatabase() (health.Cause, error) {
+	if err := a.db.damage.Check(); err != nil {
+		return health.DiskError, dbdamage.OfAgent(err)
 	}
 	return "", nil
 }

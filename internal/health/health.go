@@ -69,7 +69,7 @@ var Warnings = []Cause{
 const (
 	// DiskStalled means that a synced write takes longer than Grace.
 	DiskStalled Cause = "disk_stalled"
-	// DiskError means that a synced write fails.
+	// DiskError means that a synced write fails, or that the agent's database is damaged.
 	DiskError Cause = "disk_error"
 	// DiskFull means that producers are refused for lack of free space.
 	DiskFull Cause = "disk_full"

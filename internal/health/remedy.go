@@ -35,6 +35,8 @@ const (
 	FreeInodes Action = "free_inodes"
 	// CopyDisk copies the data off a disk that has become read-only.
 	CopyDisk Action = "copy_disk"
+	// ReplaceDatabase replaces an agent's own database, which is corrupt or unreadable.
+	ReplaceDatabase Action = "replace_database"
 	// EnableUnits enables and starts systemd units. The argument lists them, separated by spaces.
 	EnableUnits Action = "enable_units"
 	// Place gives a log to another node, because its owner could not create it.

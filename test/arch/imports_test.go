@@ -55,6 +55,7 @@ var allowed = map[string][]string{
 	"internal/host/interfaces": {},
 	"internal/pacing":          {"internal/backoff"},
 	"internal/pacing/network":  {"internal/pacing"},
+	"internal/host/dbdamage":   {"internal/health"},
 	"internal/host/diskspace":  {"internal/health", "internal/backoff", "internal/cluster"},
 
 	// Pure decisions.
@@ -124,7 +125,7 @@ var allowed = map[string][]string{
 		"internal/health", "internal/cluster", "internal/rpc/budget", "internal/rpc/dial", "internal/faults",
 		"internal/rpc/frames", "internal/host/hostclock", "nodeagent/partitionlog", "transfer/store", nodev1, nodeRPC},
 	"nodeagent": {"internal/clocks", "internal/feature", "internal/listen",
-		"internal/host/storedirs", "internal/gate", "internal/host/kept",
+		"internal/host/storedirs", "internal/gate", "internal/host/kept", "internal/host/dbdamage",
 		"internal/extension", "internal/errtext",
 		"internal/rpc/compression",
 		"internal/lineage", "internal/host/diskspace", "internal/rpc/access", "internal/health",
@@ -353,7 +354,8 @@ var owners = map[string][]string{
 	"go.etcd.io/etcd/server/v3": {"consensus/etcdraft"},
 	"go.etcd.io/etcd/client/v3": {"consensus/etcd"},
 	"github.com/cockroachdb/pebble": {"fsm", "internal/destroy", "internal/host/resync", "internal/host/diskspace",
-		"internal/host/blockread", "nodeagent", "nodeagent/partitionlog", "nodeagent/dataplane", program + "daemon"},
+		"internal/host/blockread", "internal/host/dbdamage", "nodeagent", "nodeagent/partitionlog",
+		"nodeagent/dataplane", program + "daemon"},
 }
 
 // TestOnlyOwnersImportALibrary checks that only its owners import a library.

@@ -53,7 +53,7 @@ func ReceiverFault(c *snapshot.Cluster, n cluster.Node, store string) *Fault {
 	if isDown(c, n.ID) {
 		return &Fault{Kind: Down, Node: n}
 	}
-	return cmp.Or(HostFault(c, n, store), nodeProblem(c, n, health.DiskFull), unreachable(c, n))
+	return cmp.Or(HostFault(c, n, store), nodeProblem(c, n, health.DiskFull, health.DiskError), unreachable(c, n))
 }
 
 // HostFault returns what keeps a node from working on the partitions of a store, apart from the network, or nil.
@@ -63,8 +63,8 @@ func HostFault(c *snapshot.Cluster, n cluster.Node, store string) *Fault {
 	if n.Status == cluster.NodeDead || silent {
 		return &Fault{Kind: Down, Node: n}
 	}
-	if f := nodeProblem(c, n, health.DiskStalled, health.DiskError, health.NoDescriptors); f != nil {
-		return f
+	if problem := session.DiskFailure(); problem != nil {
+		return &Fault{Kind: Unhealthy, Node: n, Problem: problem}
 	}
 	if _, offered := n.Keeps(store); !offered && HasStore(c, n, store) && len(session.MissingStores()) == 0 {
 		return &Fault{Kind: DriverDown, Node: n, Store: store}

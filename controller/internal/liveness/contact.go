@@ -7,6 +7,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 )
 
 // The leader dials every agent and controller at its advertised address, because a registration only proves the other
@@ -54,6 +55,8 @@ type Contact struct {
 	LastError string
 	// Obstacle is why the daemon cannot take part although its host is up, if the last dial has shown that.
 	Obstacle Obstacle
+	// Remedy removes the obstacle. It is empty if the daemon has not named one.
+	Remedy health.Action
 	// Refusal is why the latest registration under a node's ID was refused. A successful one clears it.
 	Refusal string
 	// Expiry is that of the daemon's certificate. It is zero if it is unknown.
@@ -95,6 +98,7 @@ func (c *Contact) record(registration int, expiry cluster.Expiry, err error, now
 	c.checked = registration + 1
 	c.finished, c.succeeded = now, err == nil
 	c.Obstacle, _ = errors.AsType[Obstacle](err)
+	c.Remedy = health.RemedyOf(err).Action
 	if !expiry.Certificate.IsZero() {
 		c.Expiry = expiry
 	}
@@ -171,7 +175,10 @@ func (t *Tracker) StartDials(inactive map[cluster.ControllerName]bool, now time.
 		// A silent node is still dialled occasionally, because it may not know where the controllers are.
 		silent := d.Node != "" && (dead[d.Node] || now.Sub(t.session(d.Node).LastSeen) > t.cfg.LeaseTTL)
 		throttled := silent && !c.pending() && now.Sub(c.finished) < dialEvery
-		if c.inFlight || c.due.After(now) || throttled || t.dialsInFlight >= maxDials {
+		// An agent that waits instead of starting gives its reason only to a dial, and status needs that reason now.
+		expiry := t.session(d.Node).LastSeen.Add(t.cfg.LeaseTTL)
+		justSilent := silent && now.After(expiry) && !c.finished.After(expiry)
+		if c.inFlight || (c.due.After(now) || throttled) && !justSilent || t.dialsInFlight >= maxDials {
 			continue
 		}
 		c.inFlight = true

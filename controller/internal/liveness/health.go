@@ -49,8 +49,19 @@ func (s Session) DiskProblem() *planev1.HealthProblem {
 }
 
 // DiskFailing reports whether disk access hangs or fails. Unlike with a full disk, the node cannot hand partitions off.
-func (s Session) DiskFailing() bool {
-	return s.Problem(health.DiskStalled, health.DiskError, health.NoDescriptors) != nil
+func (s Session) DiskFailing() bool { return s.DiskFailure() != nil }
+
+// DiskFailure returns the problem that keeps the node from handing partitions off, or nil. A damaged database is not
+// such a problem: the agent can still write, and should hand its partitions off while it runs.
+func (s Session) DiskFailure() *planev1.HealthProblem {
+	causes := []health.Cause{health.DiskStalled, health.DiskError, health.NoDescriptors}
+	for _, p := range s.Report.GetHealth().GetProblems() {
+		if p.GetPartition() == nil && slices.Contains(causes, health.Cause(p.GetCause())) &&
+			health.Action(p.GetRemedy()) != health.ReplaceDatabase {
+			return p
+		}
+	}
+	return nil
 }
 
 // copyFaults are the health causes that may indicate a lost or corrupt copy. A missing copy fails to open, and a

@@ -56,6 +56,9 @@ func (s status) downBrief(n cluster.Node) brief {
 	suffered := effects{logs: down, services: mayBeDown}
 	if why := knownCause(s.Cluster, n); why != "" {
 		b.cause, b.step = b.cause+": "+why, "fix that, and restart its agent"
+		if r, ok := awaitedRescue(s.Cluster, n); ok {
+			b.step, b.runbook = r.step, r.runbook
+		}
 	} else if running {
 		b.manual = true
 	} else if m, ok := s.controllerOn(n); ok && s.Leading && s.isUnreachable(m) {
@@ -186,9 +189,12 @@ func (s status) nodeBrief(n cluster.Node, o outage) brief {
 	case health.DiskStalled, health.DiskError:
 		suffered = effects{logs: refusesWrites, services: mayRefuseWrites}
 		b.step, b.manual = "check the device and the kernel log on that host", true
-		if remedyOf(o.problem).Action == health.CopyDisk {
-			b.step, b.manual = "stop its agent, so that you can copy its data to a healthy disk", false
-			b.runbook = pageReadOnlyDisk
+		switch action := remedyOf(o.problem).Action; action {
+		case health.CopyDisk:
+			b.step, b.runbook, b.manual = rescues[action].step, pageReadOnlyDisk, false
+		case health.ReplaceDatabase:
+			b.step, b.runbook, b.manual = decommissionFirst, pageAgentDatabase, false
+			return b // its partitions are still served
 		}
 	case health.Unreported:
 		b.explains, b.follows = nil, when(nodeFaulty.on(n.ID))

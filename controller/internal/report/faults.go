@@ -28,6 +28,9 @@ func describeFault(c *snapshot.Cluster, f *drain.Fault) faultAdvice {
 	node := "node " + string(n.ID)
 	switch f.Kind {
 	case drain.Down:
+		if r, ok := awaitedRescue(c, n); ok {
+			return faultAdvice{node + ", which sends no heartbeats", knownCause(c, n) + "; " + r.step, stopAgent(n)}
+		}
 		remedy, _ := silenceRemedy(c, n)
 		if why := knownCause(c, n); why != "" {
 			remedy = why + "; fix that, and restart its agent"

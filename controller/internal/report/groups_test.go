@@ -183,6 +183,15 @@ var situations = map[string]func(s *scene){
 		s.problem(health.DiskError, "open /var/lib/naradctl-plane/agent/.health-probe: read-only file system",
 			health.CopyDisk)
 	},
+	"damaged-database": func(s *scene) {
+		s.problem(health.DiskError, "the agent's database (agentdb) is damaged", health.ReplaceDatabase)
+	},
+	"damaged-database-at-start": func(s *scene) {
+		s.kill(2)
+		s.Live.Contacts = map[liveness.Daemon]liveness.Contact{liveness.Agent(s.Nodes[1]): {
+			Obstacle: "the agent's database (agentdb) is damaged", Remedy: health.ReplaceDatabase,
+		}}
+	},
 	"rolled-back-disk": func(s *scene) { s.report("node-1").SetBack = &planev1.SetBack{} },
 	"stuck-drain":      func(s *scene) { s.pin(orders(1)) },
 	"stuck-evacuation": func(s *scene) {
@@ -323,7 +332,7 @@ func TestEveryDocumentedCauseHasAPageThatExists(t *testing.T) {
 		}
 	}
 	pages := []string{pageDeletedFiles, pageDatabaseDown, pageReadOnlyDisk, pageRivalCopies, pageRemovedTopic,
-		pageUnreadableFile}
+		pageUnreadableFile, pageAgentDatabase}
 	for _, entry := range manual {
 		pages = append(pages, entry.page)
 	}

@@ -50,7 +50,11 @@ type outage struct {
 func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 	if n.Status == cluster.NodeDead {
 		o := deadOutage(c, n)
-		if cause := knownCause(c, n); cause != "" {
+		if r, ok := awaitedRescue(c, n); ok {
+			o.next = stopAgent(n)
+			o.text = fmt.Sprintf("node %s is dead and owns %s: %s; %s",
+				n.ID, partitions(o.affected), knownCause(c, n), r.step)
+		} else if cause := knownCause(c, n); cause != "" {
 			o.text = fmt.Sprintf("node %s is dead and owns %s: %s; then restart its agent",
 				n.ID, partitions(o.affected), cause)
 		}
@@ -63,10 +67,14 @@ func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 	owned := c.Holdings[n.ID].Owned
 	var out []outage
 	if silence := c.Live.Now.Sub(session.LastSeen); silence > c.Live.LeaseTTL {
+		next, step := restartAgent(n), ", and restart its agent"
+		if r, ok := awaitedRescue(c, n); ok {
+			next, step = stopAgent(n), "; "+r.step
+		}
 		out = append(out, outage{
-			cause: health.OwnerSilent, wholeNode: true, affected: owned, next: restartAgent(n),
-			text: fmt.Sprintf("node %s has been silent for %s: %s, and restart its agent",
-				n.ID, silence.Round(time.Second), cmp.Or(knownCause(c, n), "check its host and network")),
+			cause: health.OwnerSilent, wholeNode: true, affected: owned, next: next,
+			text: fmt.Sprintf("node %s has been silent for %s: %s%s",
+				n.ID, silence.Round(time.Second), cmp.Or(knownCause(c, n), "check its host and network"), step),
 		})
 	} else if text := reachability(c, n); text != "" {
 		out = append(out, outage{cause: health.Unreachable, wholeNode: true, affected: owned, text: text})
@@ -100,6 +108,24 @@ func outages(c *snapshot.Cluster, n cluster.Node) []outage {
 func knownCause(c *snapshot.Cluster, n cluster.Node) string {
 	contact := c.Live.Contacts[liveness.Agent(n)]
 	return cmp.Or(string(contact.Obstacle), contact.Refusal)
+}
+
+// rescue is the first step, and the page, for a fault of an agent's disk that a restart does not remove.
+type rescue struct{ step, runbook string }
+
+var rescues = map[health.Action]rescue{
+	health.CopyDisk:        {"stop its agent, so that you can copy its data to a healthy disk", pageReadOnlyDisk},
+	health.ReplaceDatabase: {"stop its agent, so that you can give it a new database", pageAgentDatabase},
+}
+
+// awaitedRescue returns the rescue that a node's agent waits for, instead of starting.
+func awaitedRescue(c *snapshot.Cluster, n cluster.Node) (rescue, bool) {
+	r, ok := rescues[c.Live.Contacts[liveness.Agent(n)].Remedy]
+	return r, ok
+}
+
+func stopAgent(n cluster.Node) cmdline.Command {
+	return systemctl("stop", "naradctl-plane-agent", []daemonHost{{string(n.ID), n.Address}})
 }
 
 // deadOutage describes a dead node and the remedy. After a restore, even a node that owns nothing may hold
@@ -164,6 +190,9 @@ func reachability(c *snapshot.Cluster, n cluster.Node) string {
 		partitions(owned), impact)
 }
 
+// decommissionFirst is the step for a running agent whose database is damaged.
+const decommissionFirst = "keep its agent running, because it may not start again, and decommission the node"
+
 func nodeOutage(c *snapshot.Cluster, n cluster.Node, owned int, p *planev1.HealthProblem) outage {
 	o := outage{cause: health.Cause(p.GetCause()), wholeNode: true, affected: owned, problem: p}
 	o.next = restartAgent(n)
@@ -176,7 +205,10 @@ func nodeOutage(c *snapshot.Cluster, n cluster.Node, owned int, p *planev1.Healt
 		what = "cannot write to its disk"
 		remedy = "its data is still readable: stop its agent, copy its directories to a healthy disk, and start the " +
 			"agent there; see docs/runbooks/read-only-disk.md"
-		o.next = systemctl("stop", "naradctl-plane-agent", []daemonHost{{string(n.ID), n.Address}})
+		o.next = stopAgent(n)
+	case action == health.ReplaceDatabase:
+		what, remedy = "cannot read its database", decommissionFirst
+		o.next, o.affected = cmdline.Decommission.With(n.ID, "--dry-run"), 0 // its partitions are still served
 	case action == health.FreeInodes:
 		what, remedy = "refuses producers", freeInodesRemedy
 		o.next = mostFiles(n, remedyOf(p).Argument)

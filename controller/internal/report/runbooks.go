@@ -25,6 +25,7 @@ const (
 	pageDatabaseDown   = pageFullDisk + "#a-database-is-down"
 	pageReadOnlyDisk   = "docs/runbooks/read-only-disk.md"
 	pageUnreadableFile = "docs/runbooks/unreadable-file.md"
+	pageAgentDatabase  = pageReadOnlyDisk + "#the-agent-database-is-damaged"
 	pageUnconfirmed    = "docs/runbooks/unconfirmed.md"
 	pageRivalCopies    = pageUnconfirmed + "#there-are-two-copies-to-choose-from"
 	pageRemovedTopic   = pageUnconfirmed + "#the-topic-was-deleted-or-released-after-the-backup"

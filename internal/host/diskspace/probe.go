@@ -61,8 +61,9 @@ func CheckWritable(dir string) error {
 	if !errors.Is(err, syscall.EROFS) && !errors.Is(err, syscall.EIO) {
 		return nil
 	}
-	return fmt.Errorf("the disk of %s cannot be written (%w): repair it, or copy the directory to another disk; "+
-		"see docs/runbooks/read-only-disk.md", dir, err)
+	return health.WithRemedy(fmt.Errorf("the disk of %s cannot be written (%w): copy the directory to another disk "+
+		"before you repair this one; see docs/runbooks/read-only-disk.md", dir, err),
+		health.Remedy{Action: health.CopyDisk})
 }
 
 // TestWrite overwrites probeFile in place, so that it needs no new space after the first run.

@@ -21,6 +21,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
 	"github.com/naradctl/naradctl-plane/internal/errtext"
+	"github.com/naradctl/naradctl-plane/internal/host/dbdamage"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/host/storedirs"
 	"github.com/naradctl/naradctl-plane/internal/pacing"
@@ -313,6 +314,12 @@ func Agent(ctx context.Context, d *Env, c config.Config) error {
 	}
 	defer end()
 	n, err := openAgent(c.Agent, ln, creds, d.Log)
+	for dbdamage.Is(err) {
+		if ln, err = awaitDatabase(ctx, d, ln, creds, startError("agent", c.Agent.DataDir, err)); err != nil {
+			return err
+		}
+		n, err = openAgent(c.Agent, ln, creds, d.Log)
+	}
 	if err != nil {
 		return errors.Join(startError("agent", c.Agent.DataDir, err), ln.Close())
 	}
@@ -346,6 +353,20 @@ func Agent(ctx context.Context, d *Env, c config.Config) error {
 		return nil
 	}
 	return err
+}
+
+// awaitDatabase blocks while the damage to the agent's database persists, and returns the listener to use. An agent
+// that exited instead would be restarted in a loop, and the leader would never learn the cause.
+func awaitDatabase(
+	ctx context.Context, d *Env, ln net.Listener, creds *mtls.Credentials, damage error,
+) (net.Listener, error) {
+	d.Log.Error("the agent cannot start", zap.String("error", damage.Error()))
+	return awaitRemoval(ctx, d, ln, creds, damage, func() error {
+		if dbdamage.Persists(damage) {
+			return damage
+		}
+		return nil
+	})
 }
 
 // longPollTransport pings less often than other transports, because pings are the main cost of an idle consumer.

@@ -94,11 +94,11 @@ func openController(ctx context.Context, c config.Controller, ln net.Listener, c
 	n.abandon = abandon
 	n.machine, err = fsm.Open(filepath.Join(c.DataDir, "state"), fsm.Options{
 		FS: n.disk.FS(life, diskspace.Halting(life, vfs.Default, c.DataDir)), Abandon: life.Done(),
-		Logger: log.Named("state").WithOptions(zap.IncreaseLevel(max(zap.WarnLevel, log.Level()))).Sugar(),
+		Logger: stateLogger{log.Named("state").WithOptions(zap.IncreaseLevel(max(zap.WarnLevel, log.Level()))).Sugar()},
 	})
 	if err != nil {
 		abandon()
-		return nil, errors.Join(err, n.backend.close())
+		return nil, errors.Join(stateError{err}, n.backend.close())
 	}
 	return n, nil
 }
@@ -372,7 +372,7 @@ func Controller(ctx context.Context, d *Env, c config.Config) error {
 	case ctx.Err() != nil && errors.Is(err, context.Canceled):
 		return nil // stopped before it had joined the cluster
 	}
-	return err
+	return explainControllerDamage(err)
 }
 
 // waitingHandler serves requests until the backend has started: live, not ready, and NO_LEADER for every call.

@@ -20,6 +20,7 @@ import (
 	"github.com/naradctl/naradctl-plane/internal/buildinfo"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/config"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/host/diskspace"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
 	"github.com/naradctl/naradctl-plane/internal/rpc/rest"
@@ -181,10 +182,17 @@ func awaitDisk(
 ) (net.Listener, error) {
 	guard := diskspace.New(nearestExisting(dir), d.Log)
 	check := func() error { return cmp.Or(diskspace.CheckWritable(dir), guard.CheckStart()) }
-	obstacle := check()
-	if obstacle == nil {
-		return ln, nil
+	if obstacle := check(); obstacle != nil {
+		return awaitRemoval(ctx, d, ln, creds, obstacle, check)
 	}
+	return ln, nil
+}
+
+// awaitRemoval answers every request with an obstacle to the daemon's start, until check returns nil. It closes ln, and
+// returns a new listener at the same address.
+func awaitRemoval(
+	ctx context.Context, d *Env, ln net.Listener, creds *mtls.Credentials, obstacle error, check func() error,
+) (net.Listener, error) {
 	d.announce("waiting on %s: %v", ln.Addr(), obstacle)
 	address := ln.Addr().String()
 	mux := http.NewServeMux()
@@ -195,6 +203,7 @@ func awaitDisk(
 	})
 	web := serveHTTP(ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(obstacleHeader, url.PathEscape(obstacle.Error()))
+		w.Header().Set(remedyHeader, string(health.RemedyOf(obstacle).Action))
 		mux.ServeHTTP(w, r)
 	}), creds, d.Log)
 	// Report READY: a restart by systemd would not help.

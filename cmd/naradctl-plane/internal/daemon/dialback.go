@@ -20,6 +20,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/controller"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
+	"github.com/naradctl/naradctl-plane/internal/health"
 	"github.com/naradctl/naradctl-plane/internal/rpc/dial"
 	"github.com/naradctl/naradctl-plane/internal/rpc/failover"
 	"github.com/naradctl/naradctl-plane/internal/rpc/mtls"
@@ -103,6 +104,9 @@ func dialer(
 // obstacleHeader carries the percent-encoded reason why a daemon that answers a dial cannot start.
 const obstacleHeader = "Naradplane-Obstacle"
 
+// remedyHeader carries the health.Action that removes the obstacle, if one is known.
+const remedyHeader = "Naradplane-Remedy"
+
 // obstacleOf returns why the daemon that answered a dial cannot take part in the cluster, or nil.
 func obstacleOf(resp *http.Response) error {
 	if stray := failover.StrayOf(resp); stray != nil {
@@ -111,7 +115,8 @@ func obstacleOf(resp *http.Response) error {
 	}
 	if text, err := url.PathUnescape(resp.Header.Get(obstacleHeader)); err == nil && text != "" {
 		lines := strings.FieldsFunc(strings.ToValidUTF8(text, "?"), unicode.IsControl)
-		return controller.Obstacle(strings.Join(lines, " "))
+		return health.WithRemedy(controller.Obstacle(strings.Join(lines, " ")),
+			health.Remedy{Action: health.Action(resp.Header.Get(remedyHeader))})
 	}
 	return nil
 }

@@ -7,11 +7,15 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/cockroachdb/pebble/v2"
+	"go.uber.org/zap"
+
 	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/consensus/etcd"
 	"github.com/naradctl/naradctl-plane/consensus/etcdraft"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/datadir"
+	"github.com/naradctl/naradctl-plane/internal/host/dbdamage"
 	"github.com/naradctl/naradctl-plane/nodeagent"
 )
 
@@ -36,6 +40,11 @@ func isAny(err error, targets ...error) bool {
 
 // startError adds the daemon and its directory to a startup failure, and marks permanent ones.
 func startError(daemon, dir string, err error) error {
+	if daemon == "controller" {
+		err = explainControllerDamage(err)
+	} else if dbdamage.Is(err) {
+		err = dbdamage.OfAgent(err)
+	}
 	wrapped := fmt.Errorf("%s cannot start with data directory %s: %w", daemon, dir, err)
 	if isAny(err, fs.ErrPermission, syscall.EROFS) {
 		wrapped = fmt.Errorf("%w; the directory must be writable for this user, or choose another one with --data-dir",
@@ -54,4 +63,34 @@ func startError(daemon, dir string, err error) error {
 		return permanent(wrapped)
 	}
 	return wrapped
+}
+
+// damagedControllerAdvice follows the error of a controller whose files are corrupt or unreadable.
+const damagedControllerAdvice = "if the controller's data is damaged, a restart does not repair it: " +
+	"see docs/runbooks/lost-controller.md"
+
+// stateError is a failure to open the controller's state, which has no distinct errors for damaged contents.
+type stateError struct{ error }
+
+func (e stateError) Unwrap() error { return e.error }
+
+// explainControllerDamage adds the remedy to an error that damaged files may have caused.
+func explainControllerDamage(err error) error {
+	badContents := errors.As(err, new(stateError)) && !errors.As(err, new(syscall.Errno))
+	if badContents || dbdamage.Is(err) || dbdamage.IsUnreadable(err) || errors.As(err, new(*etcdraft.DamageError)) {
+		return fmt.Errorf("%w; %s", err, damagedControllerAdvice)
+	}
+	return err
+}
+
+// stateLogger adds the remedy to the message with which Pebble ends a controller that has read a corrupt block.
+type stateLogger struct{ *zap.SugaredLogger }
+
+func (l stateLogger) Fatalf(format string, args ...any) {
+	for _, arg := range args {
+		if info, ok := arg.(pebble.DataCorruptionInfo); ok {
+			l.SugaredLogger.Fatalf("%s is corrupt: %v; %s", info.Path, info.Details, damagedControllerAdvice)
+		}
+	}
+	l.SugaredLogger.Fatalf(format, args...)
 }
