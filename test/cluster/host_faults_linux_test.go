@@ -219,14 +219,13 @@ func TestRunbookForAReadOnlyDisk(t *testing.T) {
 	})
 	e.orders(2, 1<<20)
 	e.flows(200)
-	agent, healthy := e.cluster.Process("agent-2"), filepath.Join(t.TempDir(), "data")
+	agent := e.cluster.Process("agent-2")
+	var healthy string
 	disk.Abort()
 	e.replay("read-only-disk", map[string]func(){
 		"the agent on node-2 is stopped, and its directory is copied": func() {
 			e.must(agent.Stop(time.Minute))
-			if out, err := exec.Command("cp", "-a", agent.DataDir, healthy).CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
+			healthy, _ = rescueFiles(t, agent.DataDir)
 		},
 		"the agent runs on the copy": func() {
 			agent.Args = append(agent.Args, "--data-dir", healthy)
