@@ -104,7 +104,11 @@ func Unavailable() error {
 		return err
 	}
 	defer os.Remove(dir + ".mnt")
-	return f.Unmount()
+	if f.Unmount() != nil {
+		// A process that a parallel test is starting may briefly hold a file that the library has opened in the mount.
+		return syscall.Unmount(dir+".mnt", syscall.MNT_DETACH)
+	}
+	return nil
 }
 
 // Set replaces the faults. It does not wake syncs that are already delayed.
