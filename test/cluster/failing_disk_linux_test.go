@@ -245,6 +245,7 @@ func TestRunbookForTheDiskOfADeadHost(t *testing.T) {
 		t.Errorf("after %d failed reads:\n%s", n, out)
 	}
 
+	e.must(recordAnotherMachine(t, target+"/disk/agent/stores/mine", 2))
 	second := &valueHost{e: e, socket: filepath.Join(stores.ShortDir(e), "driver")}
 	second.startDriver()
 	t.Cleanup(func() { e.must(second.server.Close()) })
@@ -261,11 +262,9 @@ func TestRunbookForTheDiskOfADeadHost(t *testing.T) {
 		"ca.crt", "ca.pem", "host.crt", "cert.pem", "host.key", "key.pem"))[1:], e.cluster.AgentArgs...)
 	e.starts(agent)
 	second.servesPartition("tenants/0", "initial")
-	e.says("users", "cluster", "status")
+	e.says("runs on another machine", "cluster", "status")
 	e.does("cluster", "partition", "repair", "orders/0", "--accept-loss")
-	e.administer(rescueScript(t, "mkdir -p", "/mnt/new", target, " /srv", " "+disk.Dir+"/srv"))
-	e.says("users/0 ", "cluster", "partition", "copies", "--from", "node-2")
-	e.administer(rescueScript(t, "decommission", "--wait", "--wait --timeout 30s"))
+	e.administer(rescueScript(t, "decommission", "/mnt/new", target, "--wait", "--wait --timeout 30s"))
 	healthy.servesPartition("users/0", "imported")
 	healthy.servesPartition("tenants/0", "initial")
 	e.hasPadded(records, perBlock)

@@ -77,22 +77,28 @@ func TestDrainWaitsForTheDiskOfAnImportedShard(t *testing.T) {
 	}
 }
 
-func TestDiskInAnotherHostLeavesThatHostsFilesAlone(t *testing.T) {
-	t.Parallel()
+// recordAnotherMachine changes the machine in the records of a store's active copies, as if its disk came from another
+// host. count is the number of copies.
+func recordAnotherMachine(t *testing.T, store string, count int) error {
 	machine := machineid.Read()
 	need.Available(t, "a machine ID", harness.Check(machine != "", "/etc/machine-id has none"))
+	records, err := filepath.Glob(store + "/active/*/copy.json")
+	for _, path := range records {
+		text, readErr := os.ReadFile(path)
+		err = errors.Join(err, readErr, harness.Check(bytes.Contains(text, []byte(machine)), "%s", text),
+			os.WriteFile(path, bytes.ReplaceAll(text, []byte(machine), []byte("dead host")), 0o600))
+	}
+	return errors.Join(err, harness.Check(len(records) == count, "records in %s: %v", store, records))
+}
+
+func TestDiskInAnotherHostLeavesThatHostsFilesAlone(t *testing.T) {
+	t.Parallel()
 	h := twoShardsOnOneNode(t)
 	dir, mounted := h.dir(0), filepath.Join(h.top, "dead-disk")
 	unrelated := filepath.Join(dir, linestore.DataFile)
 	h.reboot(func() error {
-		records, err := filepath.Glob(h.cluster.Process("node-1").DataDir + "/stores/lines/active/*/copy.json")
-		for _, path := range records {
-			text, readErr := os.ReadFile(path)
-			err = errors.Join(err, readErr, harness.Check(strings.Contains(string(text), machine), "%s", text),
-				os.WriteFile(path, bytes.ReplaceAll(text, []byte(machine), []byte("dead host")), 0o600))
-		}
-		return errors.Join(err, harness.Check(len(records) == 2, "records: %v", records), os.Rename(dir, mounted),
-			os.Mkdir(dir, 0o700), os.WriteFile(unrelated, []byte("unrelated\n"), 0o600))
+		return errors.Join(recordAnotherMachine(t, h.cluster.Process("node-1").DataDir+"/stores/lines", 2),
+			os.Rename(dir, mounted), os.Mkdir(dir, 0o700), os.WriteFile(unrelated, []byte("unrelated\n"), 0o600))
 	})
 	problem := h.problem("open_failed", "runs on another machine")
 	h.must(h.read("node-1", 1)) // its directory matches
