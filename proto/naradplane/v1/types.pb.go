@@ -2744,7 +2744,8 @@ type MoveProgress struct {
 	Warm bool `protobuf:"varint,20,opt,name=warm,proto3" json:"warm,omitempty"`
 	// Why a store that supports warm moves uses a file copy.
 	FallbackReason string `protobuf:"bytes,21,opt,name=fallback_reason,json=fallbackReason,proto3" json:"fallback_reason,omitempty"`
-	// What resolves last_error: "cancel_move", "free_space", "prepare_hosts", "retry_move" for a move that has halted, or
+	// What resolves last_error: "cancel_move", "free_space", "prepare_hosts", "retry_move" for a move that has halted,
+	// "check_source_disk" after a read error, "rescue_files" for a move that read errors have halted, or
 	// "raise_max_pause" with a duration such as "3s" as its argument. Empty if the move continues automatically once the
 	// cause is fixed. Agents before 0.6 report no remedy, and agents before 0.8 do not report "retry_move".
 	Remedy         string `protobuf:"bytes,22,opt,name=remedy,proto3" json:"remedy,omitempty"`

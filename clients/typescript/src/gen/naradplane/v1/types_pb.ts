@@ -1556,7 +1556,8 @@ export type MoveProgress = Message<"naradplane.v1.MoveProgress"> & {
   fallbackReason: string;
 
   /**
-   * What resolves last_error: "cancel_move", "free_space", "prepare_hosts", "retry_move" for a move that has halted, or
+   * What resolves last_error: "cancel_move", "free_space", "prepare_hosts", "retry_move" for a move that has halted,
+   * "check_source_disk" after a read error, "rescue_files" for a move that read errors have halted, or
    * "raise_max_pause" with a duration such as "3s" as its argument. Empty if the move continues automatically once the
    * cause is fixed. Agents before 0.6 report no remedy, and agents before 0.8 do not report "retry_move".
    *
