@@ -21,8 +21,8 @@ import (
 const (
 	// badOffset is where the tests spoil a file.
 	badOffset = 200 * mounts.BlockSize
-	// fewReads bounds the failed reads of three attempts. The kernel tries a block several times for one read.
-	fewReads = 12
+	// fewMoveReads bounds the failed reads of three attempts. The kernel tries a block several times for one read.
+	fewMoveReads = 12
 )
 
 // tableData has no zeros, and ends within a block.
@@ -47,7 +47,7 @@ func (e *env) haltsOn(partition, file string, disk *mounts.Failing) {
 		e.Errorf("the halted move does not name %s:\n%s", file, out)
 	}
 	e.Logf("the disk has failed %d reads", disk.FailedReads())
-	if n := disk.FailedReads(); n > fewReads {
+	if n := disk.FailedReads(); n > fewMoveReads {
 		e.Errorf("the disk has failed %d reads", n)
 	}
 }
@@ -275,7 +275,7 @@ func TestBuiltinRedisLeavesItsUnreadableFile(t *testing.T) {
 	if got := e.redis(b, "get", "key"); got != string(tableData) {
 		t.Errorf("the key has %d bytes", len(got))
 	}
-	if n := disk.FailedReads(); n > fewReads {
+	if n := disk.FailedReads(); n > fewMoveReads {
 		t.Errorf("the disk has failed %d reads", n)
 	}
 }
