@@ -21,7 +21,7 @@ const (
 	// been relocated. The argument is the other directory.
 	ChooseDirectory Action = "choose_directory"
 	// NameDirectory mounts the right disk, or else names the directory to serve, because the directory at a partition's
-	// path is outdated or another machine's.
+	// path is outdated or another machine's. The argument is OnAnotherMachine in the second case.
 	NameDirectory Action = "name_directory"
 	// Kill ends a hung service. The argument lists its process IDs, separated by spaces.
 	Kill Action = "kill"
@@ -42,6 +42,9 @@ const (
 	// Place gives a log to another node, because its owner could not create it.
 	Place Action = "place"
 )
+
+// OnAnotherMachine is an argument of NameDirectory.
+const OnAnotherMachine = "another_machine"
 
 // remedyError is an error with a known remedy.
 type remedyError struct {

@@ -2,11 +2,14 @@ package directory
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"path/filepath"
 	"runtime"
 	"syscall"
+	"time"
 
+	"github.com/naradctl/naradctl-plane/driver"
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/transfer/store"
@@ -47,11 +50,72 @@ func (ps *partitionState) noteIfUnreadable(r record, dir string, err error) erro
 	if !filepath.IsLocal(path) {
 		return err
 	}
+	return ps.noteUnreadable(r, failure.Op, path, errno)
+}
+
+func (ps *partitionState) noteUnreadable(r record, op, path string, errno syscall.Errno) error {
 	// Name the unfenced path, because the file returns there when the freeze ends.
-	named := &fs.PathError{Op: failure.Op, Path: filepath.Join(ps.files(r).data, path), Err: errno}
+	named := &fs.PathError{Op: op, Path: filepath.Join(ps.files(r).data, path), Err: errno}
 	refusal := cluster.Blocked("", "%s", validText(named)).WithRemedy(cluster.CheckSourceDisk)
 	ps.source.rememberFailure(&failedRead{r.Identity, path, refusal})
 	return refusal
+}
+
+// loadFailure remembers the failed read in the active copy's record, if it has one.
+func (ps *partitionState) loadFailure(r record) {
+	if r.Unreadable != "" {
+		_ = ps.noteUnreadable(r, "read", string(r.Unreadable), syscall.EIO) // the result is the remembered refusal
+	}
+}
+
+// saveFailure copies the remembered failure to the record, so that a restarted agent leaves the service stopped for its
+// rescue. The caller holds ps.opMu.
+func (src *fileSource) saveFailure(ps *partitionState) {
+	r, _ := ps.active()
+	if r == nil {
+		return
+	}
+	var path fstree.Name
+	if failure := ps.source.failureOf(*r); failure != nil {
+		path = fstree.Name(failure.path)
+	}
+	if path != r.Unreadable {
+		ps.updateLater(func(r *record) { r.Unreadable = path })
+		ps.flushOrWarn(src.log)
+	}
+}
+
+// laterWrites warns if a copy with an unreadable file was written after the rescued files in dir were copied from it,
+// as when its service has run again in between. The rescue preserves modification times.
+func (s *Store) laterWrites(partition, dir string) (warnings []string) {
+	ps := s.stateNamed(partition)
+	if ps == nil {
+		return nil
+	}
+	r, _ := ps.active()
+	if r == nil || ps.source.failureOf(*r) == nil {
+		return nil
+	}
+	original := ps.files(*r).current()
+	written, file := lastWrite(original)
+	if rescued, _ := lastWrite(dir); written.After(rescued.Add(timeSlack)) {
+		warnings = append(warnings, fmt.Sprintf("%s in the original was written later than any file in %s, so the "+
+			"replacement lacks the latest writes: rescue the original again before you discard it",
+			validText(errors.New(file)), dir))
+	}
+	return warnings
+}
+
+// lastWrite returns the latest modification time of the files below dir, and the relative path of that file.
+func lastWrite(dir string) (latest time.Time, file string) {
+	// A failing disk may end the walk early, and the files so far are still evidence.
+	_ = walk(dir, driver.Files{}, func(path string, info fstree.Info) error {
+		if written := info.ModTime.Time(); info.Mode.IsRegular() && written.After(latest) {
+			latest, file = written, path
+		}
+		return nil
+	})
+	return latest, file
 }
 
 func (st *sourceState) rememberFailure(f *failedRead) { st.failedRead.Store(f) }

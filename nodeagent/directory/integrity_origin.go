@@ -47,6 +47,7 @@ func judgeOrigin(f originFacts) origin {
 // checkOrigin refuses a directory that is not the copy's.
 func (f fileFacts) checkOrigin() error {
 	var why string
+	remedy := health.Remedy{Action: health.NameDirectory}
 	switch f.origin {
 	case originOwn:
 		return nil
@@ -54,9 +55,10 @@ func (f fileFacts) checkOrigin() error {
 		why = "is older than the directory that was last served there"
 	case originStranger:
 		why = "is not the directory that was last served, and the node's data now runs on another machine"
+		remedy.Argument = health.OnAnotherMachine
 	}
 	return health.WithRemedy(blocked("%s %s, so %s is neither started nor moved", f.directory, why, f.record.Name),
-		health.Remedy{Action: health.NameDirectory})
+		remedy)
 }
 
 // hasOrigin reports whether judgeOrigin applies to a copy.
@@ -89,6 +91,19 @@ func (in *integrity) originOf(ps *partitionState, r record) origin {
 	}
 	return judgeOrigin(in.observeOrigin(ps, r))
 }
+
+// leftOnOtherMachine reports whether a closed copy was recorded on another machine, and is at neither of its paths
+// here. Whatever those paths hold must not be deleted, or be named as the copy.
+func (in *integrity) leftOnOtherMachine(r record) bool {
+	at := r.files("")
+	return in.hasOrigin(r) && r.Machine != in.machine && originStranger == judgeOrigin(originFacts{
+		recordedMachine: r.Machine, machine: in.machine, mismatch: !r.Files.isOf(at.away) && !r.Files.isOf(at.data),
+	})
+}
+
+// clearOrigin ends the report about a copy that is gone. Look may find the lock busy for as long as the next copy fails
+// to start.
+func (in *integrity) clearOrigin(ps *partitionState) { in.origins.Report(ps.p, health.OpenFailed, nil) }
 
 // mayTouch is relyOn for toTouch. It needs no lock, and returns nil without an active copy.
 func (in *integrity) mayTouch(ps *partitionState) error {
@@ -138,5 +153,5 @@ func (s *Store) forgetStranger(ps *partitionState, r record) error {
 	if err := s.lifecycle.leaveStranger(ps, r); err != nil {
 		return err
 	}
-	return s.forget(ps, r)
+	return s.removeRecord(ps, r)
 }

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -108,6 +109,29 @@ func TestStrangersDirectoryIsLeftAlone(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStrangersOldCopyIsNeitherNamedNorDeleted(t *testing.T) {
+	g := newFileRig(t, "database")
+	g.run("quarantine")
+	away := g.dir + "." + awayName
+	must.OK(t, errors.Join(os.Rename(away, g.dir+"-dead-disk"), os.Mkdir(away, 0o700)))
+	g.s.integrity.machine = "second"
+	if where := g.s.Where(store.Copy{Partition: part, Place: store.Quarantined, Identity: 8}); where == away {
+		t.Errorf("the copy is said to be in %s", where)
+	}
+	must.OK(t, g.s.Delete(part, store.Quarantined, 8))
+	if !exists(away) {
+		t.Error("the stranger's directory was deleted")
+	}
+}
+
+func TestRightDiskEndsTheWaitDuringMaintenance(t *testing.T) {
+	g := newFileRig(t, "database")
+	g.boot("first", "mount newer disk")
+	g.run("open, look, maintenance")
+	g.boot("first", "unmount newer disk")
+	g.run("try open, remount newer disk, look, open, problem")
 }
 
 func TestReinstalledHostKeepsItsDirectory(t *testing.T) {

@@ -52,6 +52,9 @@ type startFacts struct {
 	unreadable   bool // a move could not read one of the files
 	lostFiles    error
 
+	// serverRuns means that the service of an unreadable copy is running. It is gathered only during maintenance.
+	serverRuns bool
+
 	// The remaining facts are slow to obtain; see observeHost. They can prevent a start, but never allow one.
 	unit                  string
 	unitBusy, unitStopped bool
@@ -80,7 +83,8 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 		case f.state == stateOpen || f.state == stateFrozen:
 			return verdictIgnore, nil
 		}
-		if err := cmp.Or(f.checkUnitWanted(), f.checkRetryWanted(), f.checkRestartDue()); err != nil {
+		err := cmp.Or(f.checkNotBeingRescued(), f.checkUnitWanted(), f.checkRetryWanted(), f.checkRestartDue())
+		if err != nil {
 			return verdictPostpone, f.offerRestart(err)
 		}
 	case byAgentRestart:
@@ -92,7 +96,7 @@ func mayStart(t startTrigger, f startFacts) (verdict, error) {
 		case r.YieldedTo != "": // Invariant I1: the caller's view may predate that owner
 			return verdictRefuse, blocked("%s was stopped because node %s has become its owner", r.Name, r.YieldedTo)
 		}
-		if err := cmp.Or(f.checkUnitWanted(), f.checkRetryWanted()); err != nil {
+		if err := cmp.Or(f.checkNotBeingRescued(), f.checkUnitWanted(), f.checkRetryWanted()); err != nil {
 			return verdictPostpone, f.offerRestart(err)
 		}
 	case byThaw:
@@ -168,13 +172,19 @@ func (f startFacts) checkRetryWanted() error {
 		cmdline.MaintenanceStop.With(f.node), f.service.openErr)
 }
 
+// checkNotBeingRescued keeps a copy with an unreadable file closed during maintenance, also after a restart of the
+// agent or of an external driver. The rescued files would lack the writes that the original accepts.
+func (f startFacts) checkNotBeingRescued() error {
+	if !f.unreadable || !f.maintenance || f.serverRuns {
+		return nil
+	}
+	return blocked("%s has an unreadable file, and stays closed until rescued files replace it, or the "+
+		"maintenance of its node ends (%s)", f.record.Name, cmdline.MaintenanceStop.With(f.node))
+}
+
 // checkRestartDue returns an error if an exited service must not be restarted yet.
 func (f startFacts) checkRestartDue() error {
 	switch r := f.record; {
-	// Only a running driver can check the rescued files, and they would lack the writes that the original accepts.
-	case f.external && f.unreadable && f.maintenance && f.state == stateExited:
-		return blocked("%s has an unreadable file, and stays closed until rescued files replace it, or the "+
-			"maintenance of its node ends (%s)", r.Name, cmdline.MaintenanceStop.With(f.node))
 	case !f.noServer:
 	case f.maintenance:
 		return cluster.Errorf(cluster.ReasonBlocked, "the service of %s exited during the maintenance of its node, "+
@@ -229,6 +239,8 @@ func (lc *lifecycle) decideStart(ps *partitionState, t startTrigger, otherToken 
 		fenced: t == byOffline && r != nil && ps.fenced(*r), otherToken: otherToken, node: lc.opts.nodeName(),
 		driverFailed: ps.lifecycle.startError != nil, unreadable: r != nil && ps.source.failureOf(*r) != nil,
 	}
+	f.serverRuns = f.unreadable && f.maintenance && !f.external && t != byThaw &&
+		lc.supervisor.serverRuns(ps.files(*r).data)
 	v, err := mayStart(t, f)
 	if t != byThaw && (v == verdictStart || v == verdictMarkOpen) { // clients are waiting for a thaw
 		v, err = mayStart(t, lc.observeHost(ps, t, f))

@@ -38,6 +38,7 @@ exited: external driver; files lost; released; containers taken down; backoff; b
 exited, relocated: unproven
 exited, maintenance: started by hand; latest start failed; external driver
 exited, external driver, unreadable file: maintenance
+closed, unreadable file: maintenance; maintenance, still running
 exited, kept unit: unit busy; unit stopped; unit stopped, maintenance; unit stopped, stopped in maintenance
 frozen: other token; maintenance; stopped in maintenance; stopped in maintenance, maintenance
 frozen, stranded: stopped in maintenance, maintenance`
@@ -61,6 +62,7 @@ var startConditions = map[string]func(*startFacts){
 	"other token":                 func(f *startFacts) { f.otherToken = true },
 	"thaw failed":                 func(f *startFacts) { f.down = true },
 	"files lost":                  func(f *startFacts) { f.lostFiles = errors.New("deleted") },
+	"still running":               func(f *startFacts) { f.serverRuns = true },
 	"unreadable file":             func(f *startFacts) { f.unreadable = true },
 	"external driver":             func(f *startFacts) { f.external, f.noServer = true, false },
 	"maintenance":                 func(f *startFacts) { f.maintenance, f.mayBeRestoring = true, f.down },

@@ -34,7 +34,7 @@ const deletingSuffix = ".being-deleted-by-naradctl-plane"
 // path alone does not prove that the files still belong to the copy: an operator may have restored them, started a
 // service on them, or adopted them again.
 func (s *Store) removeAdopted(r record) error {
-	if r.Adopted == "" || s.adoptedAgain(r, r.files("")) {
+	if r.Adopted == "" || s.adoptedAgain(r, r.files("")) || s.integrity.leftOnOtherMachine(r) {
 		return nil
 	}
 	at := r.files("")
@@ -131,9 +131,14 @@ func released(r record) error {
 		"%s was released from its agent: run %q to finish", r.Name, cmdline.StoreRelease.With(topic))
 }
 
-// forget removes the record of the active copy and leaves the files at its path in place.
+// forget removes the record of a released copy, and remembers where its files are.
 func (s *Store) forget(ps *partitionState, r record) error {
 	s.noteFormerPath(r)
+	return s.removeRecord(ps, r)
+}
+
+// removeRecord removes the record of the active copy, and leaves the files at its path in place.
+func (s *Store) removeRecord(ps *partitionState, r record) error {
 	dir := ps.activeDir()
 	if err := errors.Join(destroy.Remove(filepath.Join(dir, recordName), ownMetadata), syncDir(dir)); err != nil {
 		return err

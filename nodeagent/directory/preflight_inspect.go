@@ -73,7 +73,7 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	}
 	if !s.opts.Starts {
 		hindrances, err = s.previewExternal(ctx, partition, dir)
-		return nil, hindrances, err
+		return nil, append(s.laterWrites(partition, dir), hindrances...), err
 	}
 	processes, err := s.finder.find(dir, anyUser)
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *Store) PreviewRestored(ctx context.Context, partition, dir string) (use
 	if warnings := s.opts.extras().RestoreWarnings; warnings != nil && err == nil && len(users) == 0 {
 		hindrances = append(warnings(driver.Partition{Name: partition, Directory: dir}), hindrances...)
 	}
-	return users, hindrances, err
+	return users, append(s.laterWrites(partition, dir), hindrances...), err
 }
 
 // openAs returns the open copy of a partition, unless it is stranded.
@@ -351,6 +351,10 @@ func (s *Store) checkServiceStopped(ps *partitionState, r record, dir string) er
 		}
 	}
 	at := ps.files(r)
+	if !ps.down() && s.opts.Maintenance() {
+		return cluster.Blocked("", "%s is still served from %s: stop its service, and repeat the command", r.Name,
+			at.current()).WithRemedy(cluster.SeeMessage)
+	}
 	if !ps.down() {
 		return cluster.Blocked("", "%s is served here from %s and needs no replacement; to replace it anyway, first "+
 			"run %q, and stop its service", r.Name, at.current(),

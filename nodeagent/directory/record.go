@@ -11,6 +11,7 @@ import (
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	"github.com/naradctl/naradctl-plane/internal/host/atomicfile"
+	"github.com/naradctl/naradctl-plane/internal/host/fstree"
 	"github.com/naradctl/naradctl-plane/transfer/store"
 )
 
@@ -76,6 +77,8 @@ type record struct {
 	Machine string `json:"machine,omitempty"`
 	// ReplacedAt is the Unix time at which other files were accepted as the copy's, until that is recorded as an event.
 	ReplacedAt int64 `json:"replaced_at,omitempty"`
+	// Unreadable is the relative path of a file that a move could not read, until a move has read it. See failedRead.
+	Unreadable fstree.Name `json:"unreadable,omitempty"`
 	// LastMove is the latest move that has read the copy.
 	LastMove cluster.MoveID `json:"last_move,omitempty"`
 	// DownMove is the move that an operator started while the service was down, until it runs again. See

@@ -251,6 +251,8 @@ func (s *Store) Where(c store.Copy) string {
 		return cmp.Or(chosen, dir)
 	case shown == nil:
 		return dir
+	case (c.Place == store.Quarantined || shown.Frozen) && s.integrity.leftOnOtherMachine(shown.record):
+		return dir
 	case shown.Shared && c.Place == store.Quarantined:
 		return shown.files(dir).away
 	}
@@ -310,6 +312,7 @@ func (s *Store) create(p cluster.PartitionID, id store.Identity, in func() (stri
 	if err := s.retireStandby(ps); err != nil {
 		return err
 	}
+	s.integrity.clearOrigin(ps)
 	next := record{Identity: id, Name: name, Unopened: directory == "", Adopted: directory}
 	if directory != "" {
 		if err := s.adoptPath(&next); err != nil {
@@ -405,6 +408,7 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	s.stateOf(p).view.copies[where] = &copyInfo{r, size}
 	if where == activeLocation {
 		s.integrity.replacements.load(s.stateOf(p), r)
+		s.stateOf(p).loadFailure(r)
 	}
 	if where == activeLocation && r.Stranded != nil {
 		s.stateOf(p).transition(onStranded, nil) // readable for a move, but not served

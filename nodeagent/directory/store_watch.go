@@ -54,8 +54,12 @@ func (s *Store) Look() {
 		s.units.reconcileUnit(ps)
 		s.warmSource.expireReplication(ps)
 		s.fileSource.expireListing(ps)
+		s.fileSource.saveFailure(ps)
 		reopen := s.lifecycle.expireSuspension(ps)
-		reopen = s.integrity.watchOrigin(ps) && ps.awaitingStart() != nil || reopen
+		if s.integrity.watchOrigin(ps) && ps.awaitingStart() != nil {
+			s.supervisor.forgetFailedOpen(ps) // maintenance would otherwise postpone the retry
+			reopen = true
+		}
 		ps.opMu.Unlock()
 		if exited || known && retryNow || reopen {
 			s.opts.Ended(ps.p, !exited) // the agent confirms that this node is still the owner, and calls Open

@@ -226,6 +226,9 @@ func (v *supervisor) serviceExited(ps *partitionState, r record, until time.Time
 	return true
 }
 
+// forgetFailedOpen notes that the cause of the latest failed open is gone. The caller holds ps.opMu.
+func (*supervisor) forgetFailedOpen(ps *partitionState) { ps.service.openErr = nil }
+
 // restartDelay returns the backoff after the given number of consecutive exits.
 func restartDelay(exits int) time.Duration {
 	if exits < 2 {

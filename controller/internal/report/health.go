@@ -280,7 +280,7 @@ func partitionOutage(c *snapshot.Cluster, n cluster.Node, p *planev1.HealthProbl
 	stoppedByMove := a.Moving() && (o.cause == health.Frozen || o.cause == health.CommandHung)
 	switch {
 	case isOtherDirectory(p):
-		remedy, o.next = otherDirectoryRemedy(n.ID, o.partition)
+		remedy, o.next = otherDirectoryRemedy(n.ID, o.partition, p)
 	case isRelocation(p):
 		state = "is not served from its directory"
 		remedy, o.next = relocationRemedy(c, n, p)
@@ -388,7 +388,7 @@ func (s status) addOutages(n cluster.Node) {
 		f.Partition = o.partition
 		b := s.outageBrief(n, o)
 		if o.rescues {
-			b.runbook = pageUnreadableFile
+			b.step, b.runbook = fmt.Sprintf("%s with %q", o.remedy, o.next), pageUnreadableFile
 		}
 		s.explain(f, b)
 	}

@@ -28,8 +28,12 @@ func OtherDirectory(s liveness.Session, id cluster.PartitionID) *planev1.HealthP
 
 // otherDirectoryRemedy leaves the directory for the operator to fill in, because the refused path is usually the wrong
 // choice.
-func otherDirectoryRemedy(owner cluster.NodeID, partition string) (string, cmdline.Command) {
+func otherDirectoryRemedy(owner cluster.NodeID, partition string, p *planev1.HealthProblem) (string, cmdline.Command) {
 	replace := cmdline.StoreReplace.With(partition, "--node", owner, "--dir", "DIRECTORY")
+	if remedyOf(p).Argument == health.OnAnotherMachine { // a mount could cover that machine's own files
+		return fmt.Sprintf("name the directory that has the data with %q; if the host was only reinstalled, mount "+
+			"its data disk instead", replace), replace
+	}
 	return fmt.Sprintf("mount the right disk at that path, and the agent continues; only if that is impossible, name "+
 		"the directory that has the data with %q", replace), replace
 }

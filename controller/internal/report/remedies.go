@@ -40,6 +40,9 @@ func blockerRemedy(c *snapshot.Cluster, b drain.Blocker) cmdline.Command {
 	case drain.Paused:
 		return nextResume
 	case drain.Maintenance:
+		if a := pendingRescue(c, b.Node); a != nil { // ending the maintenance would restart the service
+			return rescueRemedy(c, *a)
+		}
 		return endMaintenanceCommand(b.Node)
 	case drain.AuditFailed:
 		return auditRemedy(c, b.Node)
@@ -159,7 +162,7 @@ func moveRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 		target, _ := c.Node(a.Target)
 		return restartAgent(target)
 	case OtherDirectory(c.Live.Sessions[a.Owner], a.Partition) != nil:
-		_, next := otherDirectoryRemedy(a.Owner, name)
+		_, next := otherDirectoryRemedy(a.Owner, name, OtherDirectory(c.Live.Sessions[a.Owner], a.Partition))
 		return next
 	case drain.VersionConflict(c, a) != nil:
 		return cancelCommand(name)

@@ -19,3 +19,13 @@ func rescueRemedy(c *snapshot.Cluster, a cluster.Assignment) cmdline.Command {
 	}
 	return cmdline.StoreReplace.With(c.Name(a.Partition), "--node", a.Owner, "--dir", "DIRECTORY")
 }
+
+// pendingRescue returns a partition of a node whose move awaits a rescue, or nil.
+func pendingRescue(c *snapshot.Cluster, node cluster.NodeID) *cluster.Assignment {
+	for i, a := range c.Assignments {
+		if a.Owner == node && awaitsRescue(c, a) {
+			return &c.Assignments[i]
+		}
+	}
+	return nil
+}

@@ -190,8 +190,12 @@ func (s status) addBlockers(node cluster.NodeID, goal string, blockers []drain.B
 		if n, _ := s.Node(node); n.Evacuating && manual[Cause(f.GetCause())].page == pageStuckDrain {
 			b.runbook = pageEvacuation
 		}
-		if a := line.blocker.Move; a != nil && awaitsRescue(s.Cluster, *a) {
+		if a := line.blocker.Move; a != nil && awaitsRescue(s.Cluster, *a) ||
+			line.blocker.Reason == drain.Maintenance && pendingRescue(s.Cluster, node) != nil {
 			b.runbook = pageUnreadableFile
+			if remedy.LosesData() {
+				b.step = fmt.Sprintf("stop the service, rescue its files, and serve them with %q", remedy)
+			}
 		}
 		s.explain(f, b)
 	}
