@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"syscall"
 	"time"
 	"unicode"
 
@@ -82,7 +83,9 @@ func (r *Reclaimer) continueAudit(ctx context.Context, m *Marker, c store.Copy, 
 	if result.State == cluster.AuditPending {
 		var err error
 		result, err = r.compare(ctx, m, c, v)
-		if stalled := r.audits.attempted(*m, began, result, err); errors.Is(err, errNoArrival) && stalled {
+		failedBefore := r.audits.get(*m).failure != ""
+		stalled := r.audits.attempted(*m, began, result, err)
+		if errors.Is(err, errNoArrival) && stalled || errors.Is(err, errOldCopyUnreadable) && failedBefore {
 			result = cluster.Audit{State: cluster.AuditFailed, Detail: "no comparison is possible: " + err.Error()}
 		} else if errors.Is(err, errOwnerDead) {
 			return pollAfter, nil
@@ -139,7 +142,11 @@ func (r *Reclaimer) compare(ctx context.Context, m *Marker, c store.Copy, v Move
 	return result, err
 }
 
-var errOwnerDead = errors.New("the owner is dead")
+var (
+	errOwnerDead = errors.New("the owner is dead")
+	// errOldCopyUnreadable fails an audit at the second attempt, because more reads would wear the disk out.
+	errOldCopyUnreadable = errors.New("the source cannot read its old copy")
+)
 
 // compareArrival compares the frozen copy with the destination's record, which outlives a later move.
 func (r *Reclaimer) compareArrival(
@@ -169,6 +176,9 @@ func (r *Reclaimer) compareArrival(
 	}
 	r.audits.setReadDeadline(m, r.Runtime.Now()+largeTreeTime+auditTime(c.Bytes))
 	mismatches, err := st.AuditCopy(ctx, m.Partition, m.Identity, m.MoveID, res.GetArrival())
+	if errors.Is(err, syscall.EIO) {
+		err = fmt.Errorf("%w: %w", errOldCopyUnreadable, err)
+	}
 	return verdict(mismatches), err
 }
 

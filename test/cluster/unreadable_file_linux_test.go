@@ -120,6 +120,27 @@ func TestRunbookUnreadableFile(t *testing.T) {
 }
 
 // The block fails only after the file was copied, when the service is already stopped for the handoff.
+func TestABlockThatFailsAfterTheFlipEndsTheAudit(t *testing.T) {
+	t.Parallel()
+	e, disk := withFailingDisk(t)
+	e.idleServiceIn("agent-1", disk.Dir)
+	e.does("topic", "create", "app", "--store", "files", "--balance", "off")
+	e.moved("app", 0, "agent-1")
+	e.idleService("agent-2")
+	e.must(os.WriteFile(e.onlyFile(disk.Dir+"/files/active/*/data/table"), tableData, 0o600))
+	auditing := e.arm("agent-1", faults.AuditStarting, "block", 0)
+	e.does("cluster", "decommission", "agent-1", "--yes")
+	e.struck(auditing)
+	disk.Spoil(e.onlyFile(disk.Dir+"/files/active/*/away/table"), badOffset)
+	e.release("agent-1")
+
+	failed := e.problem("audit_failed", "the source cannot read its old copy").run()
+	e.must(harness.Check(disk.FailedReads() <= fewMoveReads, "the disk has failed %d reads", disk.FailedReads()))
+	e.does("cluster", "partition", "discard", "app/0", "--from", "agent-1", "--yes")
+	e.leavesPermanently("agent-1")
+	failed.resolved()
+}
+
 func TestAMoveHaltsOnAFileThatFailsInTheFreeze(t *testing.T) {
 	t.Parallel()
 	for _, remedy := range []string{"retry", "rescue"} {
