@@ -86,11 +86,13 @@ func TestPromoteRetryAndMaintenance(t *testing.T) {
 	e.wants(5, "no move", "cluster", "move", "retry", name)
 	e.wants(5, "no move", "cluster", "move", "force-promote", name)
 
-	// Maintenance: nothing is moved to or from the node, and it is not drained.
+	// Maintenance: nothing is moved to or from the node, also after a cancelled decommission.
 	started := e.wants(0, "in maintenance", "cluster", "maintenance", "start", from, "--reason", "new memory")
 	e.wants(0, "new memory", "cluster", "members")
 	e.wants(3, "maintenance stop", "cluster", "move", "start", name, "--to", to)
-	e.wants(3, "maintenance stop", "cluster", "decommission", from, "--yes")
+	e.wants(0, "draining "+from, "cluster", "decommission", from, "--yes")
+	e.wants(0, "stays in maintenance", "cluster", "decommission", from, "--cancel")
+	e.wants(3, "maintenance stop", "cluster", "move", "start", name, "--to", to)
 	e.wants(0, "not in maintenance any more", e.advice(started)...)
 
 	// Pausing and changing settings both report what changed.

@@ -52,16 +52,15 @@ func TestRemediesInErrors(t *testing.T) {
 	e.wants(5, "events", "topic", "describe", "events")
 
 	run("cluster maintenance start " + from)
-	succeedsAfterRemedy("cluster decommission " + from)
+	run("cluster decommission " + from)
 	e.follow(e.says("to cancel:", "cluster", "decommission", from, "--wait", "--timeout", "1s"))
-	if e.members()[from].GetNode().GetDraining() {
-		t.Error("the drain was not cancelled")
+	if n := e.members()[from].GetNode(); n.GetDraining() || !n.GetMaintenance() {
+		t.Errorf("the cancellation did not leave plain maintenance: %v", n)
 	}
 
 	move := "cluster move start orders/0 --to " + to
 	neverEnds := harness.Arm{Point: faults.MoveBegun, Action: "error", Times: 1000}
 	e.must(harness.ArmFault(e.ctx, e.cluster.Process(to), neverEnds))
-	run("cluster maintenance start " + from)
 	succeedsAfterRemedy(move)
 	e.follow(e.says("cancel it:", strings.Fields(move+" --wait --timeout 1s")...))
 	e.moved("orders", 0, from)
