@@ -149,7 +149,18 @@ func (in *incidents) checkRejoined(h *agentHost) {
 // another host. A host that was down throughout the drain does not count, because its disk may be lost.
 func (in *incidents) checkNothingNeeded(h *agentHost) {
 	own, elsewhere := in.onDisk(h), keySet{}
-	in.check(findKeys(h.mem, "/data", own))
+	entries, err := h.mem.List("/data")
+	in.check(err)
+	for _, name := range entries {
+		found := keySet{}
+		in.check(findKeys(h.mem, "/data/"+name, found))
+		for key := range found {
+			// The trash may still hold a copy that was rightly deleted before an incident destroyed the record.
+			if name != "trash" || !in.excused[key] {
+				own[key] = true
+			}
+		}
+	}
 	for _, other := range in.hosts {
 		if other != h && !other.lost && !other.decommissioned && !other.downSince(h.drainBegan) {
 			in.addCopies(other, elsewhere)
