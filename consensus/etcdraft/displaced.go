@@ -21,8 +21,8 @@ import (
 	raftv1 "github.com/naradctl/naradctl-plane/proto/naradplane/raft/v1"
 )
 
-// A displaced process exchanges no Raft messages. It keeps running only to announce itself, so that the status of every
-// member names it until an operator stops it.
+// A displaced process exchanges no Raft messages. The process keeps running only to send announcements, so that every
+// member's status names the clone until an operator stops the process.
 
 const (
 	// cloneFile marks the directory of a displaced process, which would otherwise vote once the original is down.

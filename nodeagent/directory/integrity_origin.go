@@ -17,7 +17,7 @@ type origin int
 const (
 	// originOwn is the recorded directory, or a replacement such as a copy on a larger disk.
 	originOwn origin = iota
-	// originOutdated is a directory that is older than the recorded one, and so lacks its later writes.
+	// originOutdated is a directory that predates the recorded directory, and so lacks the later writes.
 	originOutdated
 	// originStranger is whatever another machine has at the path. The agent does not change it or its service.
 	originStranger
