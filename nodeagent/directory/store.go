@@ -408,6 +408,9 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	}
 	r.Unchecked = r.Pending != nil && r.Arrival == arrivedRead && !exists(filepath.Join(dir, checkedName))
 	s.stateOf(p).put(where, &copyInfo{r, size})
+	if size == 0 {
+		s.stateOf(p).loadedEmpty.Store(true)
+	}
 	if where == activeLocation {
 		s.integrity.replacements.load(s.stateOf(p), r)
 		s.stateOf(p).loadFailure(r)

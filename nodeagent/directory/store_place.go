@@ -148,6 +148,8 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		return s.forget(ps, c.record)
 	case place == store.Active && s.integrity.originOf(ps, c.record) == originStranger:
 		return s.forgetStranger(ps, c.record)
+	case s.filesReturned(ps, where, c):
+		return blocked("the old copy of partition %s was listed as empty, but its files have returned", p)
 	case ps.holdsStandby(where):
 		if err := s.retireStandby(ps); err != nil {
 			return fmt.Errorf("delete partition %s: %w", p, err)

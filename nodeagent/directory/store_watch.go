@@ -125,6 +125,17 @@ func (s *Store) correctSize(ps *partitionState, where copyLocation, c *copyInfo)
 	}
 }
 
+// filesReturned reports whether a move's source is listed as empty although it has files, and corrects its size. That
+// happens if its disk was mounted after the agent had started. The decision to delete such a copy must be made again,
+// because the owner was not asked to confirm the moved data.
+func (s *Store) filesReturned(ps *partitionState, where copyLocation, c *copyInfo) bool {
+	if !c.Frozen || c.bytes > 0 || !ps.loadedEmpty.Load() {
+		return false
+	}
+	s.correctSize(ps, where, c)
+	return ps.at(where).bytes > 0
+}
+
 func (s *Store) measureCopy(ps *partitionState, where copyLocation, dir string) {
 	size, err := sizeOf(dir)
 	if err != nil {

@@ -432,3 +432,34 @@ func TestAMovesSourceKeepsItsSizeWithoutItsFiles(t *testing.T) {
 		t.Errorf("the copy looks empty: %+v", c)
 	}
 }
+
+func TestAMovesSourceIsNotDeletedAsEmptyAfterItsDiskHasReturned(t *testing.T) {
+	for _, place := range []store.Place{store.Active, store.Quarantined} {
+		t.Run(place.String(), func(t *testing.T) {
+			s, n, dir := adopt(t)
+			must.OK(t, errors.Join(s.Freeze(t.Context(), part, token(1)), s.Close(part)))
+			if place == store.Quarantined {
+				must.OK(t, s.Quarantine(part, topicID))
+			}
+			disk := filepath.Dir(dir)
+			must.OK(t, errors.Join(s.Shutdown(), os.Rename(disk, disk+".unmounted")))
+			s = adopting(t, s.opts.Dir, dir, n)
+			must.OK(t, os.Rename(disk+".unmounted", disk))
+			if c := must.Get(s.Copies())[0]; c.Bytes != 0 {
+				t.Fatalf("without its disk, the copy has %d bytes", c.Bytes)
+			}
+
+			if err := s.Delete(part, place, topicID); cluster.ReasonOf(err) != cluster.ReasonBlocked {
+				t.Fatalf("the deletion is not blocked: %v", err)
+			}
+			has(t, filepath.Join(adoptedFiles(dir, "").away, "sub", "notes"), "before")
+			if c := must.Get(s.Copies())[0]; c.Bytes == 0 {
+				t.Errorf("the copy still looks empty: %+v", c)
+			}
+			must.OK(t, s.Delete(part, place, topicID))
+			if left := must.Get(s.Copies()); len(left) != 0 {
+				t.Errorf("the second deletion has left %+v", left)
+			}
+		})
+	}
+}
