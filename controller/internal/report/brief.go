@@ -14,7 +14,7 @@ type brief struct {
 	// follows lists the conditions that would make the finding a mere consequence, the most likely first.
 	follows []causalLink
 	// resembles lists conditions that identify other instances of the same cause. Findings that share such a condition
-	// form one group, which the first of them leads.
+	// form one group, which is shown under its first finding.
 	resembles []causalLink
 	// harms lists the partitions that clients cannot fully use.
 	harms []partitionEffect
