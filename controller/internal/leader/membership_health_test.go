@@ -2,11 +2,16 @@ package leader
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/naradctl/naradctl-plane/consensus"
 	"github.com/naradctl/naradctl-plane/fsm"
 	"github.com/naradctl/naradctl-plane/internal/health"
 	planev1 "github.com/naradctl/naradctl-plane/proto/naradplane/v1"
@@ -71,6 +76,27 @@ func TestTransferPrefersAVoterWithAHealthyDisk(t *testing.T) {
 		res, err := l.leader().Membership.TransferLeadership(l.ctx, &planev1.TransferLeadershipRequest{})
 		if err != nil || res.GetLeader() != "ctl-3" {
 			l.t.Fatalf("got %v, %v", res, err)
+		}
+	})
+}
+
+func TestHandoverContinuesAfterAFailedTransfer(t *testing.T) {
+	inDiskLab(t, func(l *lab, _ func(...string)) {
+		logged, logs := observer.New(zap.WarnLevel)
+		leader := l.leader().Membership
+		s := &MembershipService{&core{backend: leader.backend, log: zap.New(logged)}}
+		removed := successor{MemberStatus: consensus.MemberStatus{Member: consensus.Member{ID: 99, Name: "removed"}}}
+		healthy := leader.healthySuccessors(l.ctx)[0]
+		if !s.handOver(l.ctx, []successor{removed, healthy}, []string{"disk_stalled"}) {
+			l.t.Fatal("no successor has taken over")
+		}
+		var got []string
+		for _, e := range logs.All() {
+			got = append(got, fmt.Sprint(e.ContextMap()["to"], ": ", e.Message))
+		}
+		want := []string{"removed: leadership transfer failed", healthy.Name + ": transferred leadership"}
+		if !slices.Equal(got, want) {
+			l.t.Errorf("the log has %q, want %q", got, want)
 		}
 	})
 }
