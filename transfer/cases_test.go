@@ -247,6 +247,34 @@ func TestLateGrantDoesNotFreezeACopyThatHasReturned(t *testing.T) {
 	})
 }
 
+// The leader cannot retarget a move that has a live grant, so the source must not wait for the destination to retry.
+func TestGrantWithALostAnswerIsRevokedWithoutTheDestination(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, a, b := hosts(t)
+		id := partition(a, b)
+		want := fill(t, a, id, "r", 10, 100)
+		var delayed atomic.Bool
+		release := make(chan struct{})
+		p.setFault(func(n cluster.NodeID, method string, after bool) error {
+			if n == "a" && method == "GrantHandoff" && after && !delayed.Swap(true) {
+				<-release
+				return errUnreachable
+			}
+			return nil
+		})
+		p.setTarget(id, "b")
+		eventually.Holds(t, "granted", delayed.Load)
+		b.kill()
+		close(release)
+		eventually.Holds(t, "revoked", func() bool { return !p.assignment(id).Granted })
+		synctest.Wait()
+		must.OK(t, a.append(id, "after"))
+		b.start()
+		moved(t, p, id, "b")
+		checkHolds(t, b, id, append(want, "after"))
+	})
+}
+
 // I6: without a control plane the source stays frozen, even long after the TTL.
 func TestI6NoThawWithoutControlPlane(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -378,6 +378,8 @@ func (w *modelWorld) watchSource() {
 			w.out(m, handoff.MovedAway{})
 		} else if w.plane.move != m {
 			w.out(m, handoff.Hinted{})
+		} else if w.plane.granted {
+			w.out(m, handoff.GrantSeen{})
 		}
 	}
 }

@@ -377,6 +377,8 @@ func (s *Source) Observe(a cluster.Assignment) {
 				rec.CancelFreeze(o.move)
 			}
 			o.send(handoff.Hinted{})
+		case a.Granted:
+			o.send(handoff.GrantSeen{})
 		}
 	}
 }

@@ -86,7 +86,7 @@ func show(s State, e Effect) string {
 var events = []Event{
 	Prepared{TTL: 10 * time.Second}, Granted{}, GrantRefused{Message: "refused"}, Froze{}, Progressed{}, BytesRead{},
 	Ticked{}, Revoked{},
-	Hinted{}, MovedAway{}, Fence{}, Registered{}, MoveRead{}, Succeeded{}, Failed{Message: "no luck"},
+	Hinted{}, GrantSeen{}, MovedAway{}, Fence{}, Registered{}, MoveRead{}, Succeeded{}, Failed{Message: "no luck"},
 }
 
 // views translates the names of views in scripts.

@@ -16,8 +16,8 @@ type Phase uint8
 // The phases, in their usual order. Each comment ends with the events that the phase's work can result in, besides
 // Failed.
 const (
-	// Marked serves the partition with a durable outbound marker. After a hint it does a linearizable read of the move.
-	// Result: MoveRead.
+	// Marked serves the partition with a durable outbound marker. After a hint or a grant that no request waits for, it
+	// does a linearizable read of the move. Result: MoveRead.
 	Marked Phase = iota + 1
 	// Granting requests permission to freeze, while still serving. Result: Granted or GrantRefused.
 	Granting
@@ -91,6 +91,8 @@ type State struct {
 	Hinted bool
 	Over   bool
 	Away   bool
+	// MayHaveGrant means that the watch has shown a live grant since the last read in Marked began.
+	MayHaveGrant bool
 	// Refenced means that a Fence arrived during Unmarking.
 	Refenced bool
 	// RetryAt is when failed work is retried. Failures counts consecutive failures.
@@ -171,6 +173,9 @@ type Revoked struct{ Handoff cluster.Handoff }
 // Hinted reports that the move may have ended, according to the destination or the watch.
 type Hinted struct{}
 
+// GrantSeen reports that a committed assignment has a live grant for the move.
+type GrantSeen struct{}
+
 // MovedAway reports that a committed assignment names another owner.
 type MovedAway struct{}
 
@@ -217,6 +222,7 @@ func (BytesRead) event() string    { return "BytesRead" }
 func (Ticked) event() string       { return "Ticked" }
 func (Revoked) event() string      { return "Revoked" }
 func (Hinted) event() string       { return "Hinted" }
+func (GrantSeen) event() string    { return "GrantSeen" }
 func (MovedAway) event() string    { return "MovedAway" }
 func (Fence) event() string        { return "Fence" }
 func (Registered) event() string   { return "Registered" }

@@ -48,6 +48,11 @@ func Step(s State, in Input) (State, []Effect) {
 	case Hinted:
 		c.s.Hinted = true
 		c.idle()
+	case GrantSeen:
+		c.s.MayHaveGrant = true
+		if s.Phase == Marked {
+			c.idle()
+		}
 	case MovedAway:
 		c.s.Away = true
 		c.idle()
@@ -72,6 +77,9 @@ func (c *stepper) work(p Phase) {
 		// The work of these phases reads the move, which covers all hints so far. A hint that arrives while the read is
 		// in flight needs another read.
 		c.s.Hinted = false
+	}
+	if p == Marked {
+		c.s.MayHaveGrant = false
 	}
 	c.emit(Work{})
 }
@@ -166,6 +174,10 @@ func (c *stepper) idle() {
 			c.work(Marked)
 		case s.Wanted:
 			c.work(Granting)
+		case s.MayHaveGrant:
+			// A grant whose answer was lost must be revoked even if the destination never asks again, because the
+			// leader cannot retarget a move that has a live grant.
+			c.work(Marked)
 		}
 	case Frozen:
 		c.frozenIdle()
@@ -326,6 +338,7 @@ func (c *stepper) moveRead(e MoveRead) {
 		if s.Phase != Frozen {
 			// The grant comes from a delayed request of this node and has no freeze. It cannot flip, because its nonce
 			// was never sent, but it blocks the next grant.
+			c.refuse("an earlier grant is being revoked") // the thaw discards the waiting request's nonce
 			s.Handoff = e.Handoff
 			c.work(Revoking)
 			return

@@ -1,8 +1,8 @@
 package handoff
 
 // Transition lists the phases that a result can lead to from a phase. Requests and timers (Prepared, Progressed,
-// Aborted, BytesRead, Ticked, Hinted, MovedAway, Fence, Registered) have no rows. They may start a phase's work, and
-// MovedAway and Fence lead to Redirecting and Fenced from any earlier phase.
+// Aborted, BytesRead, Ticked, Hinted, GrantSeen, MovedAway, Fence, Registered) have no rows. They may start a phase's
+// work, and MovedAway and Fence lead to Redirecting and Fenced from any earlier phase.
 type Transition struct {
 	From  Phase
 	Event string
@@ -28,7 +28,7 @@ var Transitions = []Transition{
 	{Revoking, "Revoked", []Phase{Thawing, Redirecting}, "the handoff can no longer flip (I6)"},
 	{Revoking, "MoveRead", []Phase{Thawing, Redirecting}, "it was cancelled, or had flipped (I6)"},
 	{Revoking, "Failed", []Phase{Revoking, Redirecting}, "until the answer is definite (I6)"},
-	{Thawing, "Succeeded", []Phase{Marked, Granting, Unmarking, Redirecting}, "served again"},
+	{Thawing, "Succeeded", []Phase{Marked, Unmarking, Redirecting}, "served again"},
 	{Thawing, "Failed", []Phase{Thawing, Redirecting}, "retried after a back-off"},
 	{Fenced, "MoveRead", []Phase{Thawing, Revoking, Redirecting}, "after the registration (I7)"},
 	{Fenced, "Failed", []Phase{Fenced, Redirecting}, "retried after a back-off"},
