@@ -16,8 +16,8 @@ type Phase uint8
 // The phases, in their usual order. Each comment ends with the events that the phase's work can result in, besides
 // Failed.
 const (
-	// Marked serves the partition with a durable outbound marker. After a hint or a grant that no request waits for, it
-	// does a linearizable read of the move. Result: MoveRead.
+	// Marked serves the partition with a durable outbound marker. It does a linearizable read of the move after a hint,
+	// or if the watch shows a grant while no PrepareHandoff call is waiting. Result: MoveRead.
 	Marked Phase = iota + 1
 	// Granting requests permission to freeze, while still serving. Result: Granted or GrantRefused.
 	Granting

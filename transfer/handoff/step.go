@@ -338,7 +338,8 @@ func (c *stepper) moveRead(e MoveRead) {
 		if s.Phase != Frozen {
 			// The grant comes from a delayed request of this node and has no freeze. It cannot flip, because its nonce
 			// was never sent, but it blocks the next grant.
-			c.refuse("an earlier grant is being revoked") // the thaw discards the waiting request's nonce
+			// A waiting request must start over, because the thaw clears its nonce.
+			c.refuse("an earlier grant is being revoked")
 			s.Handoff = e.Handoff
 			c.work(Revoking)
 			return
