@@ -134,7 +134,7 @@ type partitionState struct {
 	chosenMove   atomic.Uint64         // see chooseStaged
 	retainedUser atomic.Pointer[error] // see checkRetained
 	probeFails   atomic.Bool           // the service's latest health probe has failed
-	loadedEmpty  atomic.Bool           // a copy had no data when the store opened; see filesReturned
+	loadedEmpty  atomic.Bool           // a frozen copy had no data when the store opened; see checkStillEmpty
 	// standby is nil unless the active directory holds a standby. Writers hold opMu.
 	standby atomic.Pointer[standby]
 

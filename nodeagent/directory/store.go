@@ -408,7 +408,7 @@ func (s *Store) loadCopy(place store.Place, name string) error {
 	}
 	r.Unchecked = r.Pending != nil && r.Arrival == arrivedRead && !exists(filepath.Join(dir, checkedName))
 	s.stateOf(p).put(where, &copyInfo{r, size})
-	if size == 0 {
+	if size == 0 && r.Frozen {
 		s.stateOf(p).loadedEmpty.Store(true)
 	}
 	if where == activeLocation {

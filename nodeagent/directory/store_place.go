@@ -148,8 +148,6 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 		return s.forget(ps, c.record)
 	case place == store.Active && s.integrity.originOf(ps, c.record) == originStranger:
 		return s.forgetStranger(ps, c.record)
-	case s.filesReturned(ps, where, c):
-		return blocked("the old copy of partition %s was listed as empty, but its files have returned", p)
 	case ps.holdsStandby(where):
 		if err := s.retireStandby(ps); err != nil {
 			return fmt.Errorf("delete partition %s: %w", p, err)
@@ -159,7 +157,10 @@ func (s *Store) Delete(p cluster.PartitionID, place store.Place, id store.Identi
 			return fmt.Errorf("delete partition %s: %w", p, err)
 		}
 	}
-	err := s.setAside(ps, where, c.record)
+	err := s.checkStillEmpty(ps, where, c)
+	if err == nil {
+		err = s.setAside(ps, where, c.record)
+	}
 	if err != nil {
 		return fmt.Errorf("delete %s copy of partition %s: %w", place, p, err)
 	}

@@ -110,11 +110,7 @@ func (s *Store) measureQuarantined() {
 // size. A copy that wrongly has none would look safe to discard. A move's source keeps its size, because without one
 // its deletion would not wait for the owner to confirm the moved data.
 func (s *Store) correctSize(ps *partitionState, where copyLocation, c *copyInfo) {
-	at := c.files(s.root.dir(ps.p, where))
-	dir := at.current()
-	if c.Shared {
-		dir = at.away
-	}
+	dir := s.oldFiles(ps, where, c)
 	switch empty, err := holdsNoData(dir); {
 	case !empty && !fstree.Vanished(err):
 		if c.bytes == 0 {
@@ -125,15 +121,30 @@ func (s *Store) correctSize(ps *partitionState, where copyLocation, c *copyInfo)
 	}
 }
 
-// filesReturned reports whether a move's source is listed as empty although it has files, and corrects its size. That
-// happens if its disk was mounted after the agent had started. The decision to delete such a copy must be made again,
-// because the owner was not asked to confirm the moved data.
-func (s *Store) filesReturned(ps *partitionState, where copyLocation, c *copyInfo) bool {
-	if !c.Frozen || c.bytes > 0 || !ps.loadedEmpty.Load() {
-		return false
+// checkStillEmpty refuses, once, to delete the old copy of a move that was loaded as empty and now has files. That
+// happens if its disk was mounted after the agent had started. The deletion must then be decided again, because the
+// owner is not asked to confirm the data of an empty copy.
+func (s *Store) checkStillEmpty(ps *partitionState, where copyLocation, c *copyInfo) error {
+	if !c.Frozen || !ps.loadedEmpty.Load() {
+		return nil
 	}
-	s.correctSize(ps, where, c)
-	return ps.at(where).bytes > 0
+	size, err := sizeOf(s.oldFiles(ps, where, c))
+	if err != nil || size == 0 {
+		return err
+	}
+	ps.resize(where, size)
+	ps.loadedEmpty.Store(false)
+	return blocked("the old copy of partition %s was empty when the agent started, but its files have returned; "+
+		"list the copies again", ps.p)
+}
+
+// oldFiles returns the directory with the files of a copy that is no longer served.
+func (s *Store) oldFiles(ps *partitionState, where copyLocation, c *copyInfo) string {
+	at := c.files(s.root.dir(ps.p, where))
+	if c.Shared {
+		return at.away
+	}
+	return at.current()
 }
 
 func (s *Store) measureCopy(ps *partitionState, where copyLocation, dir string) {

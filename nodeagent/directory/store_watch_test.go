@@ -434,8 +434,10 @@ func TestAMovesSourceKeepsItsSizeWithoutItsFiles(t *testing.T) {
 }
 
 func TestAMovesSourceIsNotDeletedAsEmptyAfterItsDiskHasReturned(t *testing.T) {
-	for _, place := range []store.Place{store.Active, store.Quarantined} {
-		t.Run(place.String(), func(t *testing.T) {
+	for name, place := range map[string]store.Place{
+		"active": store.Active, "quarantined": store.Quarantined, "measured meanwhile": store.Quarantined,
+	} {
+		t.Run(name, func(t *testing.T) {
 			s, n, dir := adopt(t)
 			must.OK(t, errors.Join(s.Freeze(t.Context(), part, token(1)), s.Close(part)))
 			if place == store.Quarantined {
@@ -447,6 +449,9 @@ func TestAMovesSourceIsNotDeletedAsEmptyAfterItsDiskHasReturned(t *testing.T) {
 			must.OK(t, os.Rename(disk+".unmounted", disk))
 			if c := must.Get(s.Copies())[0]; c.Bytes != 0 {
 				t.Fatalf("without its disk, the copy has %d bytes", c.Bytes)
+			}
+			if name == "measured meanwhile" { // while the owner is being asked
+				s.measureQuarantined()
 			}
 
 			if err := s.Delete(part, place, topicID); cluster.ReasonOf(err) != cluster.ReasonBlocked {
