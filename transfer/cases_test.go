@@ -8,9 +8,12 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/naradctl/naradctl-plane/internal/cluster"
 	storagev1 "github.com/naradctl/naradctl-plane/proto/naradplane/storage/v1"
@@ -272,6 +275,38 @@ func TestGrantWithALostAnswerIsRevokedWithoutTheDestination(t *testing.T) {
 		b.start()
 		moved(t, p, id, "b")
 		checkHolds(t, b, id, append(want, "after"))
+	})
+}
+
+// Each attempt reads the tail again, which looks like progress, and fails before it asks for the handoff.
+func TestFreezeEndsWhileTheDestinationCannotWriteTheTail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPlane(t)
+		a, b := newNode(t, p, "a"), newNode(t, p, "b")
+		b.settings.HandoffTTL = 10 * time.Second // the default, which is longer than the pause between attempts
+		var granted, broken atomic.Bool
+		b.onDisk(func(op errorfs.Op) error {
+			if broken.Load() && (op.Kind == errorfs.OpFileWrite || op.Kind == errorfs.OpFileWriteAt) {
+				return syscall.EIO
+			}
+			return nil
+		})
+		id := partition(a, b)
+		want := fill(t, a, id, "r", 10, 100)
+		p.setFault(func(n cluster.NodeID, method string, after bool) error {
+			if n != "a" || method != "GrantHandoff" || granted.Swap(true) {
+				return nil
+			}
+			broken.Store(true)
+			return a.append(id, "tail")
+		})
+		p.setTarget(id, "b")
+		eventually.Holds(t, "frozen", func() bool { return a.store.Frozen(id) != nil })
+		eventually.Holds(t, "thawed", func() bool { return a.store.Frozen(id) == nil })
+		must.OK(t, a.append(id, "after"))
+		broken.Store(false)
+		moved(t, p, id, "b")
+		checkHolds(t, b, id, append(want, "tail", "after"))
 	})
 }
 

@@ -47,6 +47,7 @@ func (s *Source) Begin(ctx context.Context, req *nodev1.BeginRequest) (*nodev1.B
 	if err := s.checkHonorsDirectory(ctx, id, move, req); err != nil {
 		return nil, err
 	}
+	o.send(handoff.Restarted{})
 	o.noteDestination(req)
 	m, err := o.begin(ctx, req.GetWarm())
 	if err != nil {

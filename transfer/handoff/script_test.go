@@ -85,7 +85,7 @@ func show(s State, e Effect) string {
 // events lists the events that scripts can name, with the defaults of their fields.
 var events = []Event{
 	Prepared{TTL: 10 * time.Second}, Granted{}, GrantRefused{Message: "refused"}, Froze{}, Progressed{}, BytesRead{},
-	Ticked{}, Revoked{},
+	Restarted{}, Ticked{}, Revoked{},
 	Hinted{}, GrantSeen{}, MovedAway{}, Fence{}, Registered{}, MoveRead{}, Succeeded{}, Failed{Message: "no luck"},
 }
 

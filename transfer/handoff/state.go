@@ -73,7 +73,7 @@ type State struct {
 	LastProgress time.Duration
 	FrozenAt     time.Duration
 	Step         uint64
-	// RetriedAt is when the destination first repeated its PrepareHandoff during the current freeze, or zero.
+	// RetriedAt is when the destination first repeated its Begin or PrepareHandoff during the current freeze, or zero.
 	RetriedAt time.Duration
 	// Aborted expires the current freeze regardless of TTL.
 	Aborted bool
@@ -161,6 +161,9 @@ type Aborted struct {
 	Cause   string
 }
 
+// Restarted is a Begin call: the destination has begun another attempt.
+type Restarted struct{}
+
 // BytesRead reports that the destination has read data.
 type BytesRead struct{}
 
@@ -218,6 +221,7 @@ func (GrantRefused) event() string { return "GrantRefused" }
 func (Froze) event() string        { return "Froze" }
 func (Progressed) event() string   { return "Progressed" }
 func (Aborted) event() string      { return "Aborted" }
+func (Restarted) event() string    { return "Restarted" }
 func (BytesRead) event() string    { return "BytesRead" }
 func (Ticked) event() string       { return "Ticked" }
 func (Revoked) event() string      { return "Revoked" }

@@ -39,6 +39,11 @@ func Step(s State, in Input) (State, []Effect) {
 			c.s.Aborted, c.s.Why = true, e.Cause
 			c.idle()
 		}
+	case Restarted:
+		if s.Phase == Frozen {
+			c.retried()
+			c.idle()
+		}
 	case BytesRead:
 		if s.Phase == Frozen {
 			c.s.LastProgress = max(s.LastProgress, in.Now)
@@ -111,24 +116,29 @@ func (c *stepper) prepared(e Prepared) {
 		c.idle()
 	case Granting, Freezing:
 	case Frozen:
-		if s.RetriedAt != 0 && c.in.Now >= s.RetriedAt+s.TTL && !s.Aborted {
-			s.Aborted, s.Why = true, "the destination kept failing and retrying"
-		}
+		c.retried()
 		if c.expired() {
 			c.refuse("the freeze has expired")
 			c.idle()
 			return
 		}
-		// The response was lost, or the destination restarted. Reuse the current freeze. A retry repeats steps and
-		// reads that look like progress, so retries are accepted for only one TTL.
-		if s.RetriedAt == 0 {
-			s.RetriedAt, s.LastProgress = c.in.Now, c.in.Now
-		}
+		// The response was lost, or the destination restarted. Reuse the current freeze.
 		s.Step, s.Wanted = 0, false
 		c.emit(Answer{})
 		c.idle()
 	case Revoking, Thawing, Fenced, Redirecting, Flipped, Unmarking, Gone:
 		c.refuse("no handoff while " + s.Phase.String())
+	}
+}
+
+// retried handles a retry by the destination during a freeze. A retry repeats steps and reads that look like progress,
+// so retries are accepted for only one TTL.
+func (c *stepper) retried() {
+	switch s := &c.s; {
+	case s.RetriedAt == 0 && !c.expired():
+		s.RetriedAt, s.LastProgress = c.in.Now, c.in.Now
+	case s.RetriedAt != 0 && c.in.Now >= s.RetriedAt+s.TTL && !s.Aborted:
+		s.Aborted, s.Why = true, "the destination kept failing and retrying"
 	}
 }
 

@@ -1,8 +1,8 @@
 package handoff
 
 // Transition lists the phases that a result can lead to from a phase. Requests and timers (Prepared, Progressed,
-// Aborted, BytesRead, Ticked, Hinted, GrantSeen, MovedAway, Fence, Registered) have no rows. They may start a phase's
-// work, and MovedAway and Fence lead to Redirecting and Fenced from any earlier phase.
+// Aborted, Restarted, BytesRead, Ticked, Hinted, GrantSeen, MovedAway, Fence, Registered) have no rows. They may start
+// a phase's work, and MovedAway and Fence lead to Redirecting and Fenced from any earlier phase.
 type Transition struct {
 	From  Phase
 	Event string
