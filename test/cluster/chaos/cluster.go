@@ -117,7 +117,9 @@ type run struct {
 	rolledBack sync.Map // the names of the partitions whose owner's disk was rolled back
 	// startBroken is set once a step has made the service's start fail or hang on all hosts.
 	startBroken atomic.Bool
-	increments  sync.Map // counter values that the service has acknowledged, and where
+	// startInterrupted is set once a step has cancelled the service's move after its flip.
+	startInterrupted atomic.Bool
+	increments       sync.Map // counter values that the service has acknowledged, and where
 
 	operators chan func(context.Context)
 	mu        struct {

@@ -108,6 +108,9 @@ func (r *run) cancel(ctx context.Context, s Step) (string, bool) {
 		if res.GetCancelled() {
 			done++
 		}
+		if res.GetReturning() {
+			r.startInterrupted.Store(true)
+		}
 	}
 	return fmt.Sprintf("%d of %d moves", done, len(moving)), done > 0
 }

@@ -118,12 +118,14 @@ var discardable = regexp.MustCompile(`log was rolled back|topic scratch\S* was d
 
 // keptAfterFault reports whether an injected fault explains why a move's copy is kept. Either the service could start
 // on neither node, or the source's disk was rolled back. In both cases the source cannot confirm that it has the data.
+// A source also keeps its original if a cancellation has interrupted the start, and the changed files were moved back.
 func (r *run) keptAfterFault(partition, reason string) bool {
 	if partition == servicePartition && strings.Contains(reason, "was rolled back, and the service did not start on") {
 		return r.startBroken.Load()
 	}
 	_, rolledBack := r.rolledBack.Load(partition)
-	return rolledBack && strings.Contains(reason, "the owner's copy did not come from this one")
+	movedBack := partition == servicePartition && r.startInterrupted.Load()
+	return (rolledBack || movedBack) && strings.Contains(reason, "the owner's copy did not come from this one")
 }
 
 // discardKept deletes the copies that are kept because of an injected fault, and the offline writes to deleted
