@@ -279,17 +279,20 @@ func (w *window) resynchronize(bad int64, next, end cluster.Offset) (int64, clus
 // append leaves the file short, or leaves sectors of the frame unwritten, which read as zeros. A frame that was
 // written completely and changed afterwards may have been acknowledged, and must not be cut off. Neither must
 // an unreadable sector, whose content is unknown.
+//
+// An intact frame after pos also rules out a cut. A disk that has reordered the writes of one append could leave such a
+// frame, but so does a block of acknowledged records that was zeroed, and the file does not show which has happened.
 func (w *window) torn(pos int64, next cluster.Offset) bool {
-	return w.looksTorn(pos, next) && !w.unreadable.Overlaps(pos, w.size)
+	resume, _ := w.resynchronize(pos, next, unknownEnd)
+	return resume < 0 && w.looksUnfinished(pos, next) && !w.unreadable.Overlaps(pos, w.size)
 }
 
-func (w *window) looksTorn(pos int64, next cluster.Offset) bool {
-	end, _ := w.resynchronize(pos, next, unknownEnd)
-	if end < 0 {
-		offset, n := w.header(pos)
-		if end = pos + int64(n); n == 0 || offset != next || end > w.size {
-			return true
-		}
+// looksUnfinished reports whether the frame at pos lacks its header, its end or a sector.
+func (w *window) looksUnfinished(pos int64, next cluster.Offset) bool {
+	offset, size := w.header(pos)
+	end := pos + int64(size)
+	if size == 0 || offset != next || end > w.size {
+		return true
 	}
 	for pos < end {
 		n := sectorSize - int(pos%sectorSize)

@@ -27,7 +27,7 @@
 // append, and reads continue. Recovery completes a rename that a power failure left half durable.
 //
 // Recovery cuts a torn append off the active segment. A bad frame is damage instead if it lies below the floor, the
-// length that the state file records as synced, or if it was evidently written in full.
+// length that the state file records as synced, if it was evidently written in full, or if an intact frame follows it.
 //
 // A damaged log is read-only: intact records stay readable, while appends and moves fail with CORRUPT. Reads,
 // Store.Verify and the background scrub all locate damage with the surveyor. Store.Repair rewrites the affected

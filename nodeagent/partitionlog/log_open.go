@@ -147,8 +147,8 @@ func withMissing(files []dirFile, st *state) []dirFile {
 }
 
 // recoverActive finds the end of the last complete frame, which becomes the HWM unless the state file records a lower
-// HWM. The segment is truncated after that frame, and synced: after a process restart the data may exist only in the
-// page cache, yet is about to be read, copied and appended to.
+// HWM. An undamaged segment is truncated after that frame, and synced: after a process restart the data may exist only
+// in the page cache, yet is about to be read, copied and appended to.
 func (l *Log) recoverActive(st *state, proven map[string]*scanResult, reached cluster.Offset) error {
 	if len(l.view.segs) == 0 {
 		return l.recoverEnds(st, st.LogStart)

@@ -263,7 +263,7 @@ func TestRunbookForTheDiskOfADeadHost(t *testing.T) {
 	e.starts(agent)
 	second.servesPartition("tenants/0", "initial")
 	e.says("runs on another machine", "cluster", "status")
-	e.does("cluster", "partition", "repair", "orders/0", "--accept-loss")
+	e.wants(0, "repaired orders/0", "cluster", "partition", "repair", "orders/0", "--accept-loss")
 	e.administer(rescueScript(t, "decommission", "/mnt/new", target, "--wait", "--wait --timeout 30s"))
 	healthy.servesPartition("users/0", "imported")
 	healthy.servesPartition("tenants/0", "initial")
