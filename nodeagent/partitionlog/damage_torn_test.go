@@ -2,6 +2,7 @@ package partitionlog
 
 import (
 	"bytes"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -126,5 +127,47 @@ func TestSalvageReportsZerosBeforeIntactRecords(t *testing.T) {
 				t.Errorf("the salvage returned %v", err)
 			}
 		})
+	}
+}
+
+// The state file of a closed log covers all its records, so no append can have been interrupted.
+func TestSalvageReportsDamageBelowTheFloor(t *testing.T) {
+	for name, mutate := range mutations {
+		t.Run(name, func(t *testing.T) {
+			fs := vfs.NewMem()
+			s, l := filledLog(t, fs)
+			path := l.path(l.segments()[len(l.segments())-1].name)
+			must.OK(t, s.Close(part))
+			original := fileContent(t, fs, path)
+			must.OK(t, fs.Remove(path))
+			if damaged := mutate(original, len(original)-600); damaged != nil {
+				must.OK(t, writeSynced(fs, path, damaged))
+			}
+			must.OK(t, s.Quarantine(part, l.copyID))
+			err := s.ReadQuarantined(part, l.copyID, 0, func(store.Record) error { return nil })
+			if cluster.ReasonOf(err) != cluster.ReasonCorrupt {
+				t.Errorf("the salvage returned %v", err)
+			}
+		})
+	}
+}
+
+// The state file of a staged copy has no log start, and lists removed files as empty. Neither means a loss.
+func TestSalvageOfAStagedCopyMissesNoSegment(t *testing.T) {
+	src, _ := filledLog(t, vfs.NewMem())
+	m := must.Get(src.Manifest(part, nil))
+	fs := vfs.NewMem()
+	s := openStore(t, fs, testSegment)
+	st := stageAll(t, s, src, m)
+	must.OK(t, st.SyncAndCompare(bg, m.Files[0]))
+	must.OK(t, errors.Join(st.Remove(m.Files[0].Name), st.SyncAndCompare(bg, m.Files[1]), st.Close()))
+	must.OK(t, s.QuarantineStaged(bg, part, 11, false))
+	if listed := must.Get(readState(fs, s.quarantineDir(part, 11))).Segments; len(listed) != 2 {
+		t.Fatalf("the state file lists %v", listed)
+	}
+	var got cluster.OffsetRanges
+	must.OK(t, s.ReadQuarantined(part, 11, 0, func(r store.Record) error { got = got.Add(r.Offset); return nil }))
+	if d := cmp.Diff(cluster.OffsetRanges{{From: m.Files[1].BaseOffset, To: testRecords}}, got); d != "" {
+		t.Errorf("salvaged offsets (-want +got):\n%s", d)
 	}
 }

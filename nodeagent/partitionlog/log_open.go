@@ -126,24 +126,27 @@ func (l *Log) hasDamage(g *segment, end cluster.Offset) bool {
 
 // withMissing adds an empty entry for each segment that the state requires but the directory lacks.
 func withMissing(files []dirFile, st *state) []dirFile {
-	add := func(base cluster.Offset) {
-		i, found := slices.BinarySearchFunc(files, base, func(f dirFile, b cluster.Offset) int {
-			return cmp.Compare(f.base, b)
-		})
-		if !found {
-			files = slices.Insert(files, i, dirFile{name: segmentName(base), base: base})
-		}
-	}
 	for i, g := range st.Segments {
 		// A last segment without synced bytes may never have reached the disk.
 		if g.Base >= st.LogStart && (g.Size > 0 || i+1 < len(st.Segments)) {
-			add(g.Base)
+			files = withSegment(files, g.Base)
 		}
 	}
 	if len(files) > 0 && files[0].base > st.LogStart {
-		add(st.LogStart)
+		files = withSegment(files, st.LogStart)
 	}
 	return files
+}
+
+// withSegment adds an empty entry for a segment, unless the sorted files have one.
+func withSegment(files []dirFile, base cluster.Offset) []dirFile {
+	i, found := slices.BinarySearchFunc(files, base, func(f dirFile, b cluster.Offset) int {
+		return cmp.Compare(f.base, b)
+	})
+	if found {
+		return files
+	}
+	return slices.Insert(files, i, dirFile{name: segmentName(base), base: base})
 }
 
 // recoverActive finds the end of the last complete frame, which becomes the HWM unless the state file records a lower
@@ -157,13 +160,7 @@ func (l *Log) recoverActive(st *state, proven map[string]*scanResult, reached cl
 	if g.known {
 		return l.recoverEnds(st, proven[g.name].chk.next)
 	}
-	var floor int64
-	for _, ls := range st.Segments {
-		if ls.Base == g.base {
-			floor = ls.Size
-		}
-	}
-	onDisk := g.size
+	floor, onDisk := st.syncedSize(g.base), g.size
 	s, err := scan(context.Background(), l.store.reads, l.path(g.name), g.base, onDisk)
 	if suggestsDamage(err) {
 		return l.recoverDamaged(st, g, floor)

@@ -56,6 +56,16 @@ type segmentState struct {
 	LastTime int64
 }
 
+// syncedSize returns the size that s lists for a segment, or 0 if s does not list the segment.
+func (s *state) syncedSize(base cluster.Offset) int64 {
+	for _, g := range s.Segments {
+		if g.Base == base {
+			return g.Size
+		}
+	}
+	return 0
+}
+
 const (
 	stateName    = "state"
 	stateTmpName = "state.tmp"

@@ -33,12 +33,22 @@ func (s *Store) ReadQuarantined(
 	if err != nil {
 		return err
 	}
+	st, err := readState(s.reads, dir)
+	if err != nil {
+		st = &state{} // the records are readable without it
+	}
+	for _, g := range st.Segments {
+		if g.Base >= st.LogStart && g.Size > 0 {
+			files = withSegment(files, g.Base) // so that a missing file is reported
+		}
+	}
 	var damage error
 	for i, f := range files {
 		if i+1 < len(files) && files[i+1].base <= from {
 			continue
 		}
-		x := extent{path: s.fs.PathJoin(dir, f.name), base: f.base, end: unknownEnd, size: f.size}
+		floor := st.syncedSize(f.base)
+		x := extent{path: s.fs.PathJoin(dir, f.name), base: f.base, end: unknownEnd, size: max(f.size, floor)}
 		if i+1 < len(files) {
 			x.end = files[i+1].base
 		}
@@ -56,7 +66,7 @@ func (s *Store) ReadQuarantined(
 		if len(found.damage) > 0 && damage == nil {
 			d := found.damage[0]
 			torn, err := s.tornAt(x.path, x.size, d.Position, d.From)
-			if x.end != unknownEnd || !torn || err != nil {
+			if x.end != unknownEnd || d.Position < floor || !torn || err != nil {
 				damage = d
 			}
 		}
